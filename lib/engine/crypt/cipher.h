@@ -23,7 +23,8 @@ typedef struct kvi_cipher kvi_cipher;
 /** Returns KV_OK, or KV_ENOTSUP if this build has no encryption. */
 int kvi_cipher_check(void) KVI_NODISCARD;
 
-/** env outlives the cipher. Returns KV_ENOTSUP, KV_ENOMEM, or KV_EIO without random bytes. */
+/** env outlives the cipher. Returns KV_ENOTSUP, KV_ENOMEM, or KV_EIO if no random bytes are
+ *  available. */
 int kvi_cipher_new(const kvi_os_env *env, kvi_cipher **out) KVI_NODISCARD;
 void kvi_cipher_free(kvi_cipher *c);
 

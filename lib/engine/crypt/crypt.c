@@ -12,7 +12,7 @@
 #include "system/base/hash.h"
 
 /* When the store is opened, only this many of the current key's newest secrets count as current.
- * Tables that use older ones are rewritten, so that renewals do not fill the keyring. */
+ * Tables that use older secrets are re-encrypted, so that new secrets do not fill the keyring. */
 #define RENEWED_MAX (KVI_KEYRING_ENTRIES / 2)
 
 typedef struct file_secret {
@@ -25,19 +25,23 @@ struct kvi_crypt {
     const kvi_os_env *env;
     kvi_cipher *cipher;
     kvi_crypt_keys keys;
-    bool has_new_key; /* keys.key opens the keyring */
+    bool has_new_key; /* keys.key, the current key, decrypts the keyring */
     bool plain_kept;
     uint8_t store_id[16];
     uint8_t keyring[KVI_KEYRING_LEN];
     uint8_t derived[KVI_CRYPT_KEY_LEN + KVI_KEYRING_CHECK_LEN]; /* wrapping key and key check */
-    _Atomic(kvi_crypt *) renewed; /* the copy in use since a renewal; NULL: none */
-    kvi_crypt *copies;            /* the list of all copies, which are owned */
+    /* The copy of this struct that is in use since the secret was renewed; NULL: none. */
+    _Atomic(kvi_crypt *) renewed;
+    /* The list of all copies of this struct that renewals of the secret have made; owned. */
+    kvi_crypt *copies;
     uint64_t plain_below, key_from;
-    /* Number of the first file since the last key change. key_from is higher if the store was
-     * opened with more than RENEWED_MAX secrets of the current key. */
+    /* Number of the first file since the last key change. key_from is normally the same, but is
+     * higher if the keyring had more than RENEWED_MAX secrets under the current key when the store
+     * was opened. */
     uint64_t changed_at;
-    uint32_t count;                               /* of secrets; 0: the store is plain */
-    file_secret secrets[KVI_KEYRING_ENTRIES + 1]; /* a key change may add to a full list */
+    uint32_t count; /* number of `secrets`; 0: the store is not encrypted */
+    /* One extra, because a key change may add a secret to a full keyring. */
+    file_secret secrets[KVI_KEYRING_ENTRIES + 1];
 };
 
 /** The key material that is needed to read or write a keyring. It is wiped after use. */
@@ -247,9 +251,9 @@ static int try_key(kvi_slice key, const uint8_t *keyring, keyring_work *w)
     return err;
 }
 
-/** Returns whether key opens the keyring after these changes: a byte order mark and trailing blanks
- *  are removed, and line ends become CRLF if crlf is set, or else LF. If ended is set, the last
- *  line gets a line end, too. */
+/** Returns whether key would open the keyring if its text were changed as follows: a byte order
+ *  mark and trailing blanks are removed, and line ends become CRLF if crlf is set, or else LF. If
+ *  ended is set, the last line gets a line end, too. */
 static bool matches_as(kvi_slice key, bool crlf, bool ended, const uint8_t *keyring,
                        keyring_work *w)
 {
@@ -270,8 +274,8 @@ static bool matches_as(kvi_slice key, bool crlf, bool ended, const uint8_t *keyr
     return end > 0 && try_key(kvi_slice_of(w->list, len), keyring, w) == KV_OK;
 }
 
-/** Returns KV_EKEY. An editor may have changed the key's file invisibly, so the thread's error
- *  detail names such a change if undoing it makes the key match. */
+/** Returns KV_EKEY. A text editor may have changed the key file invisibly, for example its line
+ *  ending. If undoing such a change makes the key match, the thread's error detail says so. */
 static int wrong_key(const kvi_crypt *c, const uint8_t *keyring, keyring_work *w)
 {
     for (unsigned i = 0; i < 8; i++) {
@@ -355,7 +359,7 @@ static int read_keyring(kvi_crypt *c, const uint8_t store_id[16], const uint8_t 
 
 static int unlock_plain(kvi_crypt *c)
 {
-    if (!c || (c->count == 0 && c->keys.key.len == 0)) /* it was opened as a plain store */
+    if (!c || (c->count == 0 && c->keys.key.len == 0)) /* the store was opened without encryption */
         return KV_OK;
     if (!c->keys.accepts_plain)
         return kvi_error_set(
@@ -431,7 +435,7 @@ static int encode_list(const kvi_crypt *c, keyring_work *w)
     return KV_OK;
 }
 
-/** Adds a random secret, and encrypts the list with the wrapping key. */
+/** Adds a random secret, and encrypts the list of secrets with the wrapping key. */
 static int add_secret(kvi_crypt *c, uint64_t first_file, uint64_t seed_mask, keyring_work *w)
 {
     file_secret *added = &c->secrets[c->count++];
@@ -480,7 +484,8 @@ int kvi_crypt_change(kvi_crypt *c, const uint8_t store_id[16], uint64_t first_fi
 
 int kvi_crypt_create(kvi_crypt *c, const uint8_t store_id[16])
 {
-    c->count = 0; /* the directory may have had another store before it was locked */
+    /* Drop any secrets read from another store that was in the directory before it was locked. */
+    c->count = 0;
     return kvi_crypt_change(c, store_id, 1);
 }
 

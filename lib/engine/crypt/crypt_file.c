@@ -13,8 +13,9 @@
 #define PART_LEN     ((size_t)KVI_CRYPT_PART_LEN)
 #define OVERHEAD     (PAGE_LEN - PART_LEN)
 #define STACK_PAGES  3u  /* enough to read a usual block with one system call */
-#define WRITE_PAGES  16u /* pages that are written at a time */
-#define SOUGHT_PAGES 16u /* first pages in which the magic number is sought */
+#define WRITE_PAGES  16u /* most encrypted pages in one write */
+/* The magic number is searched for in this many pages at the file's start. */
+#define SOUGHT_PAGES 16u
 
 typedef struct paged_file {
     kvi_os_file base;
@@ -99,7 +100,8 @@ static int read_stored(const paged_file *f, bool cached, uint64_t at, uint8_t *t
 }
 
 /** Reads up to len bytes of plaintext with one read of the stored file, and sets *got. A large read
- *  puts the encrypted pages into `to` itself, and then moves their plaintext down. */
+ *  puts the encrypted pages into `to` itself, and then moves their plaintext toward the start of
+ *  `to`. */
 static int read_some(const paged_file *f, bool cached, uint64_t offset, uint8_t *to, size_t len,
                      size_t *got)
 {
@@ -265,7 +267,8 @@ static int wrap_file(const kvi_crypt *c, const kvi_mem *mem, kvi_budget *budget,
                       .file_no = file_no,
                       .stored_size = size,
                       .budget = budget};
-    if (!stored->ops->prefetch) /* callers then need not work out what to prefetch */
+    /* Offer no prefetch either, so that callers need not work out what to prefetch. */
+    if (!stored->ops->prefetch)
         f->ops.prefetch = NULL;
     if (budget)
         kvi_budget_charge(budget, KVI_BUDGET_WORK, buffer_len);

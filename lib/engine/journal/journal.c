@@ -9,7 +9,7 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-#define SETTLE_BYTES (64u << 10) /* bytes rewritten at a time */
+#define SETTLE_BYTES (64u << 10) /* size of the pieces in which a journal's bytes are rewritten */
 
 static void encode_note(const kvi_journal *j, uint32_t at, const kvi_journal_note *n, uint8_t *out)
 {
@@ -23,7 +23,7 @@ static int begin(kvi_journal *j, kvi_os_file *file, enum kvi_journal_kind kind,
                  const uint8_t store_id[16], uint64_t file_no, const kvi_crypt *crypt,
                  uint64_t size, bool synced)
 {
-    /* The zeros clear the slots and notes of an earlier journal. */
+    /* If the file is reused, the zeros clear the old header's watermark slots and notes. */
     uint8_t block[KVI_JOURNAL_HEADER_LEN + KVI_JOURNAL_END_LEN] = {0};
     const size_t len = size > 0 ? sizeof block : KVI_JOURNAL_HEADER_LEN;
     const uint64_t seed = kvi_journal_seed(kind, store_id, file_no);
@@ -159,7 +159,7 @@ int kvi_journal_watermark(kvi_journal *j, uint64_t offset)
     kvi_put_u64(slot + KVI_JOURNAL_SLOT_AT_CHECKSUM, kvi_journal_slot_sum(j->slot_seed, at, slot));
     err = put(j, at, slot, sizeof slot);
     if (err)
-        return err; /* the next attempt writes to the same slot, so the other one stays valid */
+        return err; /* the next attempt writes to the same slot, so the other slot stays valid */
     j->generation++;
     j->finished = offset == j->watermark;
     j->watermark = offset;
@@ -267,8 +267,8 @@ int kvi_journal_resume(kvi_journal *j, uint64_t *end)
     return KV_OK;
 }
 
-/** Writes the bytes [at, end) of the file again, and returns KV_EIO if they differ from those that
- *  the journal's reader has seen. */
+/** Writes the bytes [at, end) of the file again, and returns KV_EIO if they differ from the bytes
+ *  that were read there earlier. */
 static int rewrite(const kvi_journal *j, const kvi_mem *mem, uint64_t at, uint64_t end)
 {
     size_t capacity = (size_t)kvi_min_u64(end - at, SETTLE_BYTES), got;
@@ -321,8 +321,8 @@ void kvi_journal_grow(const kvi_journal *j)
         (void)!put(j, size, &zero, sizeof zero);
 }
 
-/* Checks the header, too: a truncated file grows again with the next write, but then lacks its
- * header. */
+/* Checks the header as well as the size, because a truncated file grows again with the next write,
+ * but then lacks its header. */
 bool kvi_journal_is_lost(const kvi_journal *j, kvi_os_dir *dir, const char *name, uint64_t size)
 {
     uint8_t header[KVI_JOURNAL_HEADER_USED] = {0};

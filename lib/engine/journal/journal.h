@@ -10,8 +10,9 @@
  * 3. Header and name are synced before the first record is written. A new file's header is synced
  *    before its name. So a missing header, or a record after a header or under a name that is not
  *    its own, is corruption, not an interrupted creation.
- * 4. A watermark or an end marker is written only after the sync that makes it true. So its claim
- *    is true whenever it reaches the disk, and stays true in every later session.
+ * 4. Watermarks and end markers say how far the file is synced. Each is written only after that
+ *    sync. So its claim is true whenever it reaches the disk, and stays true in every later
+ *    session.
  * 5. A new session continues a journal by writing a session mark where the valid records end. The
  *    mark changes the checksum seed of all later records. A crash may have left complete records
  *    after a torn one. These leftover records use the seed from before the mark, so they stay
@@ -29,29 +30,34 @@
 #include "system/base/buf.h"
 #include "system/os/fs.h"
 
-/** How the records of a journal are encrypted. */
+/** The state for encrypting the records of a journal (a log or a manifest). */
 typedef struct kvi_journal_cipher {
     const kvi_crypt *crypt; /* borrowed; NULL: the records are not encrypted */
     enum kvi_journal_kind kind;
-    uint64_t link; /* chains a manifest's next record to the last (crypt/crypt_format.h) */
+    /* Chains a manifest's next record to the previous record (crypt/crypt_format.h). */
+    uint64_t link;
 } kvi_journal_cipher;
 
 typedef struct kvi_journal {
     kvi_os_file *file; /* owned */
     uint64_t file_no;
-    uint64_t slot_seed;  /* checksum seed of the watermarks and notes */
+    uint64_t slot_seed;  /* checksum seed of the header's watermarks (synced lengths) and notes */
     uint64_t seed;       /* checksum seed of the records */
     uint64_t generation; /* generation that the next watermark gets */
-    uint64_t watermark;  /* synced offset in the newest watermark; 0: none */
-    bool finished;       /* closed cleanly: both slots have the newest watermark */
-    uint64_t next_log;   /* number of the next log, as this log's link names it; 0: none */
+    /* Offset up to which the file is synced, as last recorded in its header; 0: none. */
+    uint64_t watermark;
+    /* The journal was closed cleanly: both watermark slots of its header hold the newest
+     * watermark. */
+    bool finished;
+    uint64_t next_log; /* file number of the next log, as recorded in this log's header; 0: none */
     /* Salt of the session mark that is still to be written, or 0. While it is set, the journal
      * takes no records: kvi_journal_resume() must come first. */
     uint64_t salt;
-    /* For an adopted journal: where its valid records ended, and the checksum of the bytes between
-     * the watermark and that offset. */
+    /* For a journal that was taken over from an earlier session: where its valid records ended, and
+     * the checksum of the bytes between the watermark and that offset. */
     uint64_t read_end, tail_sum;
-    /* For an adopted journal: the highest synced offset that its end markers name. */
+    /* For a journal taken over from an earlier session: the highest offset that its end markers
+     * report as synced. */
     uint64_t read_proved;
     kvi_journal_cipher cipher;
 } kvi_journal;
@@ -97,7 +103,7 @@ int kvi_journal_encrypt(kvi_journal *j, uint8_t *record, uint64_t offset, uint32
 void kvi_journal_seal(const kvi_journal *j, uint8_t *record, uint64_t offset, uint32_t payload_len,
                       uint32_t count);
 
-/** Writes a sealed record at its offset. */
+/** Writes a finished record, with its checksum, at its offset. */
 int kvi_journal_write(const kvi_journal *j, uint64_t offset, const uint8_t *record, size_t len)
     KVI_NODISCARD;
 
@@ -105,14 +111,15 @@ int kvi_journal_write(const kvi_journal *j, uint64_t offset, const uint8_t *reco
  *  offset `synced`, which may be 0. */
 void kvi_journal_put_end(const kvi_journal *j, uint8_t *out, uint64_t at, uint64_t synced);
 
-/** Writes len bytes of sealed records, the first at offset, and the end marker that follows them in
- *  memory. The parameters `synced` and `done`, and the errors, are those of the append operation in
- *  os/fs.h. *done reaches len only if the end marker was written, too. */
+/** Writes len bytes of sealed (checksummed) records at `offset`, together with the end marker that
+ *  follows them in the buffer. The parameters `synced` and `done`, and the errors, are those of the
+ *  append operation in os/fs.h. *done reaches len only if the end marker was written, too. */
 int kvi_journal_append(const kvi_journal *j, uint64_t offset, const uint8_t *records, size_t len,
                        bool synced, size_t *done) KVI_NODISCARD;
 
-/** Makes sure that no valid record or mark is at offset of a log's file, also after a power loss.
- *  end: the end marker for that offset. Returns the errors of a synced append (os/fs.h). */
+/** Makes sure that no valid record or mark is at `offset` in a log file, even after a power loss.
+ *  `end` is the end marker to write at that offset. Returns the errors of a synced append
+ *  (os/fs.h). */
 int kvi_journal_invalidate(kvi_os_file *file, uint64_t offset, const uint8_t *end) KVI_NODISCARD;
 
 /** Calls fdatasync(). */
@@ -140,15 +147,18 @@ bool kvi_journal_is_lost(const kvi_journal *j, kvi_os_dir *dir, const char *name
 /** Closes the file and zeroes the journal. Safe on a zeroed one. */
 int kvi_journal_close(kvi_journal *j);
 
-/** Writes the note at offset at. Does not sync, so nothing may depend on its presence. */
+/** Writes a note into the journal's header, at the offset `at`. Does not sync, so nothing may
+ *  depend on the note's presence. */
 int kvi_journal_put_note(const kvi_journal *j, uint32_t at, const kvi_journal_note *n)
     KVI_NODISCARD;
 
-/** Writes the long note, whose contents have KVI_JOURNAL_LONG_NOTE_LEN bytes. Does not sync. */
+/** Writes the long note, a field of KVI_JOURNAL_LONG_NOTE_LEN bytes in a manifest's header that
+ *  holds the store's time. Does not sync. */
 int kvi_journal_put_long_note(const kvi_journal *j, const uint8_t *contents) KVI_NODISCARD;
 
-/** Records in a finished log that everything before a position is in tables, so that the next
- *  session can skip those records. Does not sync, because the note only saves time. */
+/** Writes a note into a cleanly closed log that all records before the position `to` are in tables,
+ *  so that the next session can skip those records. Does not sync, because the note only saves
+ *  time. */
 int kvi_journal_shortcut(const kvi_journal *j, const kvi_journal_position *to) KVI_NODISCARD;
 
 /** Writes the number of the next log (0: none) into this log's header, so that the loss of that log
@@ -160,7 +170,7 @@ int kvi_journal_link(kvi_journal *j, uint64_t next_log) KVI_NODISCARD;
 typedef struct kvi_journal_record {
     kvi_slice payload; /* valid until the reader's next call */
     uint32_t count;
-    uint64_t offset; /* of the record */
+    uint64_t offset; /* the record's offset in the file */
 } kvi_journal_record;
 
 /** Reads the records of a journal in order. One thread at a time. */
@@ -171,15 +181,18 @@ typedef struct kvi_journal_reader {
     uint64_t file_no, file_size;
     uint64_t noted_size;      /* file size that a log's header records; 0: unknown */
     kvi_journal_note link;    /* the note that names the next log; zeros: none */
-    uint64_t slot_seed, seed; /* checksum seeds, as in kvi_journal */
+    uint64_t slot_seed, seed; /* checksum seeds of the watermarks and notes, and of the records */
     uint64_t at;              /* offset of the next record, or where the valid records end */
-    uint64_t synced;          /* synced offset in the newest valid watermark; 0: none */
-    uint64_t generation;      /* generation of the watermark `synced`; 0: none */
-    uint64_t proved;          /* highest synced offset in the end markers that were read */
-    uint64_t tail_sum;        /* checksum of the bytes from `synced` up to `at` */
-    bool finished;            /* closed cleanly: both slots have the watermark `synced` */
-    bool begun;               /* the header belongs to this journal; otherwise it has no records */
-    kvi_buf chunk;            /* private: bytes that were read ahead, from chunk_at on */
+    /* Offset up to which the file was synced, according to its newest valid watermark; 0: none. */
+    uint64_t synced;
+    uint64_t generation; /* generation of the watermark `synced`; 0: none */
+    uint64_t proved;     /* highest synced offset in the end markers that were read */
+    uint64_t tail_sum;   /* checksum of the bytes from offset `synced` up to offset `at` */
+    /* The journal was closed cleanly: both watermark slots of its header hold the offset
+     * `synced`. */
+    bool finished;
+    bool begun;    /* the header belongs to this journal; if not, the journal has no records */
+    kvi_buf chunk; /* private: bytes that were read ahead, from chunk_at on */
     uint64_t chunk_at;
     kvi_journal_cipher cipher; /* if its crypt is NULL, payloads are returned as stored */
 } kvi_journal_reader;
@@ -197,26 +210,27 @@ int kvi_journal_reader_open(kvi_journal_reader *r, const kvi_mem *mem, kvi_os_fi
                             const uint8_t store_id[16], uint64_t file_no, const kvi_crypt *crypt)
     KVI_NODISCARD;
 
-/** Opens a file as the journal that its name says, after kvi_journal_reader_open() has found
+/** Opens a file as the journal that its name indicates, after kvi_journal_reader_open() has found
  *  its header damaged. The checksums of records are bound to that journal (journal_check.h), so no
- *  other records pass. */
+ *  other records pass the check. */
 int kvi_journal_reader_open_headless(kvi_journal_reader *r, const kvi_mem *mem, kvi_os_file *file,
                                      const char *name, enum kvi_journal_kind kind,
                                      const uint8_t store_id[16], uint64_t file_no,
                                      const kvi_crypt *crypt) KVI_NODISCARD;
 
-/** Reads the note at offset at. Sets *there to whether the note is valid and applies. The first two
- *  notes of the header apply only to a finished (cleanly closed) journal. If *there is false, *out
- *  is zeros. */
+/** Reads a note (numbers left for the next session) at offset `at`. Sets *there to whether the note
+ *  is valid and applies to this journal. The first two notes of the header apply only to a finished
+ *  (cleanly closed) journal. If *there is false, *out is zeros. */
 int kvi_journal_reader_note(kvi_journal_reader *r, uint32_t at, kvi_journal_note *out, bool *there)
     KVI_NODISCARD;
 
-/** Reads the KVI_JOURNAL_LONG_NOTE_LEN bytes of the long note. *there: it is valid. */
+/** Reads the KVI_JOURNAL_LONG_NOTE_LEN bytes of the long note in the journal's header. Sets *there
+ *  to whether that note is valid. */
 int kvi_journal_reader_long_note(kvi_journal_reader *r, uint8_t *contents, bool *there)
     KVI_NODISCARD;
 
-/** Skips the records up to seq, if a note of kvi_journal_shortcut() says where they end. Called
- *  before the first record is read. */
+/** Skips the records up to seq, if a header note, written by kvi_journal_shortcut(), says where
+ *  they end. Called before the first record is read. */
 int kvi_journal_reader_skip_flushed(kvi_journal_reader *r, uint64_t seq) KVI_NODISCARD;
 
 /** Reads the next record. Returns KV_ENOTFOUND at the end or at a torn tail, and KV_ECORRUPT for an
@@ -229,7 +243,8 @@ static inline uint64_t kvi_journal_reader_next_log(const kvi_journal_reader *r)
     return r->link.numbers[1] == r->seed ? r->link.numbers[0] : 0;
 }
 
-/** Sets *synced to whether a log shows that all earlier logs were synced. May read all of it. */
+/** Sets *synced to whether this log proves that all earlier logs were synced. May read the whole
+ *  log. */
 int kvi_journal_reader_follows_synced(kvi_journal_reader *r, bool *synced) KVI_NODISCARD;
 
 /** Moves to the next valid record or mark before the synced offset, after kvi_journal_reader_next()
@@ -241,19 +256,19 @@ void kvi_journal_reader_close(kvi_journal_reader *r);
 
 /* --- continuing a journal ----------------------------------------------------------------- */
 
-/** Sets up a journal that r has read, so that it can be continued. Takes over file, from which r
- *  read. salt: the random number of this session. Writes nothing. */
+/** Prepares j for appending to the journal that r has read. Takes over file, from which r read.
+ *  salt: the random number of this session. Writes nothing. */
 void kvi_journal_adopt(kvi_journal *j, kvi_os_file *file, const kvi_journal_reader *r,
                        uint64_t salt);
 
-/** Returns whether kvi_journal_finish() has closed the journal at end, the end of its valid
- *  records. */
+/** Returns whether kvi_journal_finish() has closed the journal at offset `end`, where its valid
+ *  records end. */
 bool kvi_journal_is_finished(const kvi_journal *j, uint64_t end);
 
-/** Lets an adopted journal take records: writes the session mark at *end, where its valid records
- *  end, and moves *end past it. A log must have space for an end marker after the mark. Unless the
- *  journal was finished (closed cleanly) at *end, kvi_journal_rewrite_tail() must follow before
- *  anything else is written. */
+/** Lets a journal from an earlier session take records again: writes the session mark at *end,
+ *  where its valid records end, and moves *end past it. A log must have space for an end marker
+ *  after the mark. Unless the journal was finished (closed cleanly) at *end,
+ *  kvi_journal_rewrite_tail() must follow before anything else is written. */
 int kvi_journal_resume(kvi_journal *j, uint64_t *end) KVI_NODISCARD;
 
 /** Makes an adopted journal durable up to end, the end of a record or mark: writes everything after

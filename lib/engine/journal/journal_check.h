@@ -1,6 +1,7 @@
 /*
  * Binds the bytes of a journal to their position: the seed of a journal, and the checksums of its
- * slots, notes, records and marks. For the writer, the reader, and tests that forge journals. Pure.
+ * slots, notes, records and marks. For the writer, the reader, and tests that forge journals. No
+ * side effects.
  *
  * These functions are part of the format, so their results must never change.
  */
@@ -11,7 +12,8 @@
 #include "system/base/bytes.h"
 #include "system/base/hash.h"
 
-/** Returns the seed of a journal. No two journals of a store have the same kind and number. */
+/** Returns the checksum seed of a journal. No two journals of a store have the same kind and
+ *  number. */
 static inline uint64_t kvi_journal_seed(enum kvi_journal_kind kind, const uint8_t store_id[16],
                                         uint64_t file_no)
 {
@@ -28,7 +30,7 @@ static inline uint64_t kvi_journal_header_sum(const uint8_t *header)
     return kvi_hash64(header, KVI_JOURNAL_AT_CHECKSUM, 0);
 }
 
-/** Returns the checksum of a slot's 16 bytes at offset at of the file. */
+/** Returns the checksum of the 16 bytes of the watermark slot at file offset `at`. */
 static inline uint64_t kvi_journal_slot_sum(uint64_t seed, uint64_t at, const uint8_t *slot)
 {
     return kvi_hash64(slot, KVI_JOURNAL_SLOT_AT_CHECKSUM, kvi_mix64(seed + at));
@@ -54,7 +56,7 @@ static inline uint64_t kvi_journal_record_sum(uint64_t seed, uint64_t at, const 
     return kvi_hash64(payload, payload_len, kvi_mix64(kvi_mix64(seed + at) ^ shape));
 }
 
-/** Returns the checksum of the mark at offset at of the file. */
+/** Returns the checksum of the session mark at the file offset `at`. */
 static inline uint64_t kvi_journal_mark_sum(uint64_t seed, uint64_t at, const uint8_t *mark)
 {
     return kvi_hash64(mark, KVI_JOURNAL_MARK_AT_CHECKSUM, kvi_mix64(seed + at));
@@ -68,8 +70,8 @@ static inline uint64_t kvi_journal_end_encode(uint64_t seed, uint64_t at, uint64
     return distance * UINT64_C(0x9e3779b97f4a7c15) ^ kvi_mix64(~seed + at);
 }
 
-/** Returns the distance that kvi_journal_end_encode() has encoded. The two factors are inverses
- *  modulo 2^64. */
+/** Returns the distance that kvi_journal_end_encode() has encoded. The multiplier here is the
+ *  inverse, modulo 2^64, of the one used there. */
 static inline uint64_t kvi_journal_end_decode(uint64_t seed, uint64_t at, uint64_t marker)
 {
     return (marker ^ kvi_mix64(~seed + at)) * UINT64_C(0xf1de83e19937733d);
@@ -84,7 +86,7 @@ static inline uint64_t kvi_journal_tail_sum(uint64_t sum, const uint8_t *bytes, 
     return sum;
 }
 
-/** Returns the seed of everything after a mark. */
+/** Returns the checksum seed of all records after a session mark with this salt. */
 static inline uint64_t kvi_journal_seed_after(uint64_t seed, uint64_t salt)
 {
     return kvi_mix64(seed ^ salt);

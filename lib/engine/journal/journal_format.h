@@ -18,8 +18,8 @@
  *
  * The checksums of slots, notes, records and marks are XXH3-64. Their seeds depend on store, kind,
  * file number and offset. The checksum of a record also covers its length and count
- * (journal_check.h). So remains of an earlier use of the file, and data that belongs elsewhere, do
- * not pass.
+ * (journal_check.h). So remains of an earlier use of the file, and data that belongs elsewhere,
+ * fail the check.
  *
  * A mark takes the place of a record, and says that a new session continued the journal here. Its
  * salt is random and changes the seed of everything after it, except the slots and notes. An
@@ -35,7 +35,7 @@
  * log ends with an end marker, which the next write overwrites. The marker names an offset up to
  * which the log was synced before that write. All earlier logs were synced by then, too. An offset
  * of 0 says nothing. An invalid record is corruption if an end marker after it has a higher offset.
- * Releases before 0.6.0 write no end markers, and take one for a torn tail.
+ * Releases before 0.6.0 write no end markers, and mistake an end marker for a torn tail.
  *
  * If both slots have the same offset, the journal was closed there and nothing was written after
  * it. Only then do the first two notes count. The first note of a log has an offset, a sequence and
@@ -89,7 +89,8 @@
 #define KVI_JOURNAL_ALIGN          8u
 #define KVI_JOURNAL_MARK_LEN       16u
 #define KVI_JOURNAL_END_LEN        8u
-#define KVI_JOURNAL_MARK_BIT       (UINT64_C(1) << 31) /* set in each salt */
+/* This bit is set in the salt of every session mark. */
+#define KVI_JOURNAL_MARK_BIT       (UINT64_C(1) << 31)
 #define KVI_JOURNAL_PAYLOAD_MAX    (UINT32_C(1) << 30)
 
 enum kvi_journal_kind { KVI_JOURNAL_LOG = 1, KVI_JOURNAL_MANIFEST = 2 };
@@ -104,7 +105,7 @@ enum {
     KVI_JOURNAL_AT_NUMBER = 32,
     KVI_JOURNAL_AT_ZERO_TOO = 40,
     KVI_JOURNAL_AT_CHECKSUM = 48,
-    KVI_JOURNAL_AT_KEYRING = 64 /* format 2 */
+    KVI_JOURNAL_AT_KEYRING = 64 /* only in format 2 */
 };
 
 /* Offsets in a watermark slot, in a note, in a record's header, and in a mark. */

@@ -62,8 +62,8 @@ static int fetch(kvi_journal_reader *r, uint64_t at, size_t len, const uint8_t *
     return KV_OK;
 }
 
-/* Reads the record at offset at, with this seed. Returns KV_OK with *why NULL and *out set, or with
- * the reason in *why if there is no valid record. */
+/* Reads the record at offset at, with this seed. If the record is valid, sets *out, and sets *why
+ * to NULL. Otherwise sets *why to the reason. Returns KV_OK in both cases. */
 static int record_at(kvi_journal_reader *r, uint64_t seed, uint64_t at, kvi_journal_record *out,
                      const char **why)
 {
@@ -104,10 +104,12 @@ static int record_at(kvi_journal_reader *r, uint64_t seed, uint64_t at, kvi_jour
     return KV_OK;
 }
 
-/* The newest watermark that is valid with a seed. */
+/* The newest watermark (record of the synced length) whose checksum is valid with a given seed. */
 typedef struct newest {
-    uint64_t synced, generation; /* 0: none */
-    bool finished;               /* both slots have this offset: the journal was closed cleanly */
+    /* The synced offset, and the watermark's generation; 0: no watermark. */
+    uint64_t synced, generation;
+    /* Both watermark slots have the offset `synced`: the journal was closed cleanly. */
+    bool finished;
 } newest;
 
 static int newest_watermark(kvi_journal_reader *r, uint64_t seed, newest *out)
@@ -141,8 +143,9 @@ static int newest_watermark(kvi_journal_reader *r, uint64_t seed, newest *out)
     return KV_OK;
 }
 
-/* Returns KV_ECORRUPT with the detail `why` if the file has a watermark or a first record that is
- * valid with this seed, which proves that the seed's journal has used the file. */
+/* Checks whether the journal with this checksum seed has used the file: a watermark or a first
+ * record that is valid with the seed proves it. If so, returns KV_ECORRUPT with the error message
+ * `why`. */
 static int deny(kvi_journal_reader *r, uint64_t seed, const char *why)
 {
     kvi_journal_record record;
@@ -161,7 +164,8 @@ static int deny(kvi_journal_reader *r, uint64_t seed, const char *why)
 }
 
 /* Returns whether an invalid header may be a torn write over another header of the same store.
- * Magic, kind and store id are equal in both headers, so they must be intact. */
+ * Both headers would have the same magic, kind and store id, so a torn write leaves these fields
+ * intact. */
 static bool may_be_torn(const uint8_t *header, enum kvi_journal_kind kind,
                         const uint8_t store_id[16])
 {
@@ -179,7 +183,8 @@ static int read_header(kvi_journal_reader *r, enum kvi_journal_kind kind,
     int err;
 
     *number = 0;
-    if (r->file_size < KVI_JOURNAL_HEADER_LEN) /* a journal is named only with its header */
+    /* A journal file gets its name only after its header is written. */
+    if (r->file_size < KVI_JOURNAL_HEADER_LEN)
         return corrupt(r, "the file is truncated");
     err = fetch(r, 0, KVI_JOURNAL_HEADER_USED, &header);
     if (err)
@@ -289,7 +294,7 @@ static int begin_reading(kvi_journal_reader *r, enum kvi_journal_kind kind,
     }
     /* The header is torn or belongs to another journal. So this journal counts as empty, unless a
      * watermark or a record proves that it was in use. Remains of an earlier journal do not matter.
-     * A later journal that was in use would have its own file name. */
+     * If a later journal had been in use in this file, the file would have that journal's name. */
     err = deny(r, r->seed, "its header is damaged, but the file was in use");
     if (!err && number > file_no)
         err = deny(r, kvi_journal_seed(kind, store_id, number),
@@ -360,7 +365,8 @@ int kvi_journal_reader_skip_flushed(kvi_journal_reader *r, uint64_t seq)
     if (err || !there)
         return err;
     at = note.numbers[0];
-    /* Ignore a note that does not apply. A truncated file is reported when its records are read. */
+    /* Ignore the header's note of a position if that position is not valid for this file. A
+     * truncated file is reported when its records are read. */
     if (note.numbers[1] > seq || at > r->synced || at < KVI_JOURNAL_HEADER_LEN ||
         at % KVI_JOURNAL_ALIGN != 0 || at > r->file_size)
         return KV_OK;
@@ -461,8 +467,9 @@ int kvi_journal_reader_follows_synced(kvi_journal_reader *r, bool *synced)
     return err;
 }
 
-/* Moves past marks, and reads the record after them as record_at() does. If an end marker shows
- * that an invalid record was synced, reads it again: a writer may have completed it meanwhile. */
+/* Skips session marks, and reads the record after them as record_at() does. If that record is
+ * invalid although an end marker shows that it was synced, reads the record again: a writer may
+ * have completed it meanwhile. */
 static int find_record(kvi_journal_reader *r, kvi_journal_record *out, const char **why)
 {
     bool again = true;
@@ -497,8 +504,8 @@ int kvi_journal_reader_next(kvi_journal_reader *r, kvi_journal_record *out)
         return err;
     if (!why) {
         end = r->at + kvi_journal_record_len(record.payload.len);
-        /* The watermark is the end of a record. So a record that extends beyond it did not exist
-         * when the watermark was written. */
+        /* The synced offset (watermark) is always the end of a record. So a record that extends
+         * beyond it did not exist when the watermark was written. */
         if (r->at < r->synced && end > r->synced)
             why = "the record extends beyond the synced part";
     }
@@ -557,7 +564,8 @@ int kvi_journal_reader_skip_damage(kvi_journal_reader *r)
         if (err || !why || passed)
             return err;
     }
-    /* If an end marker names the synced offset, a record boundary is there, so continue at it. */
+    /* If the synced offset is the one that an end marker names, it is a record boundary, so
+     * continue reading there. */
     r->at = end == r->proved && end > from ? end : from;
     return r->at > from ? KV_OK : KV_ENOTFOUND;
 }

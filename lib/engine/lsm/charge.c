@@ -3,7 +3,8 @@
  */
 #include "engine/lsm/charge.h"
 
-/* The version's memory reduces the share of the open tables by at most 1 / this of the budget. */
+/* The memory of the version (the list of all tables) is deducted from the allowance for open
+ * tables. The deduction is at most the budget divided by this number. */
 #define VERSION_PART 4u
 
 static size_t descriptions_of(const kvi_version *v)

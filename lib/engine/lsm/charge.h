@@ -3,11 +3,11 @@
  * range tombstones.
  *
  * 1. No flush frees this memory. So it is charged as *lent* memory, which never blocks a write
- *    (base/budget.h, 4).
+ *    (base/budget.h, rule 4).
  * 2. Only the current version counts. Older versions share most of their table metadata with the
  *    current one.
- * 3. The memory limit of the open tables (tables.h, 3) shrinks by the version's memory, but by at
- *    most a quarter of the budget. Without that reduction, long keys would leave no memory for
+ * 3. The memory limit of the open tables (tables.h, rule 3) shrinks by the version's memory, but by
+ *    at most a quarter of the budget. Without that reduction, long keys would leave no memory for
  *    flushes and compactions.
  *
  * Any thread. The caller holds no lock of the cache or of the open tables.

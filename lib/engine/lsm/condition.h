@@ -26,7 +26,7 @@ KVI_NODISCARD static inline int kvi_condition_context_error(void)
     return kvi_error_set(KV_ECONFLICT, "the key was written since kv_op.context was returned");
 }
 
-/** Returns the error of a transaction that has read data that another write has changed since. */
+/** Returns the error for a transaction whose reads were invalidated by a later write. */
 KVI_NODISCARD static inline int kvi_condition_changed_error(void)
 {
     return kvi_error_set(KV_ECONFLICT, "a key or range that the transaction has read was written "

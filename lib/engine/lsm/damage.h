@@ -49,7 +49,7 @@
 
 enum kvi_lsm_damage_state {
     KVI_LSM_DAMAGE_FOUND,   /* a read has found the table damaged */
-    KVI_LSM_DAMAGE_LOST,    /* the table has missing ranges */
+    KVI_LSM_DAMAGE_LOST,    /* some key ranges of the table are lost */
     KVI_LSM_DAMAGE_REPAIRED /* the node has fetched the missing ranges from other replicas */
 };
 
@@ -65,8 +65,9 @@ typedef struct kvi_lsm_damage {
     kvi_os_mutex lock; /* protects the list; no other lock is taken under it */
     kvi_lsm_damaged list[KVI_LSM_DAMAGED_MAX];
     uint32_t count;
-    _Atomic uint32_t lost; /* number of tables in the list that are lost and not repaired */
-    _Atomic bool fresh;    /* a damaged table was added since the list was last processed */
+    /* Number of tables in the list that have missing ranges and are not repaired. */
+    _Atomic uint32_t lost;
+    _Atomic bool fresh; /* a damaged table was added since the list was last processed */
     /* When the next table that could not be read may be checked again; UINT64_MAX: none. */
     _Atomic uint64_t recheck_ns;
     /* Number of damaged tables that were found, and of those that were repaired completely. */
@@ -117,8 +118,9 @@ typedef struct kvi_lsm_damage_work {
 /** Copies the readable entries of a damaged table to new tables. Sets *incomplete to the number of
  *  the table that records the missing ranges, or to 0 if nothing is lost. */
 int kvi_lsm_damage_quarantine(kvi_lsm_damage_work *w, uint64_t *incomplete) KVI_NODISCARD;
-/** Removes a table with missing ranges after its data was written again. Fails and sets *again if
- *  that table itself has become damaged, and needs another quarantine. */
+/** Removes a table with lost key ranges, after the lost data was written again. If the table has
+ *  further damage, fails and sets *again: the new damage must first be recorded as lost, too
+ *  (quarantine). */
 int kvi_lsm_damage_repair(kvi_lsm_damage_work *w, bool *again) KVI_NODISCARD;
 
 #endif

@@ -1,6 +1,6 @@
 /*
  * Asks the file system for its free space, and derives from that the space that is left to the
- * store (disk_space.h, 1). These functions change nothing and take no lock.
+ * store (disk_space.h, rule 1). These functions change nothing and take no lock.
  */
 #include "engine/lsm/disk_space.h"
 #include "engine/lsm/engine.h"
@@ -19,7 +19,7 @@ uint64_t kvi_lsm_disk_space_reported(const kvi_lsm *l)
     return left;
 }
 
-/** Returns `bytes`, capped at the space that the store's files have left below `limit`. */
+/** Returns `bytes`, but at most `limit` minus the space that the store's files use. */
 static uint64_t within(const kvi_lsm *l, uint64_t bytes, uint64_t limit)
 {
     if (limit == UINT64_MAX)
@@ -65,8 +65,8 @@ uint64_t kvi_lsm_disk_space_on_disk(const kvi_lsm *l)
 
 int kvi_lsm_disk_space_check(kvi_lsm *l, uint64_t bytes)
 {
-    /* Ignores disk_space.lacks: the disk may have space again since it last refused to grow the
-     * ballast. */
+    /* Ignore disk_space.lacks, which records that the disk refused to grow the reserve files
+     * (ballast). The disk may have space again by now. */
     uint64_t left = with_ballast(l, kvi_lsm_disk_space_within_quota(l));
 
     if (left >= bytes)
@@ -75,8 +75,8 @@ int kvi_lsm_disk_space_check(kvi_lsm *l, uint64_t bytes)
                          (unsigned long long)left, (unsigned long long)bytes);
 }
 
-/** Adds the bytes of unfinished tables to `left`. They count as free, because the reserve includes
- *  them. */
+/** Adds the bytes of unfinished tables to `left`. These bytes count as free, because the reserve of
+ *  disk space already allows for them. */
 static uint64_t with_unfinished(const kvi_lsm *l, uint64_t left)
 {
     for (size_t i = 0; left < UINT64_MAX && i < KVI_LSM_BUILDING; i++)

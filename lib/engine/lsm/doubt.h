@@ -5,8 +5,8 @@
  * 1. A file in doubt is never written or synced again. The flush task writes its contents from
  *    memory to new files: the state to a new manifest, and the memtables to tables.
  * 2. Until the file is replaced, writes wait for the flush task, or fail with KV_ENOSPC
- *    (disk_space.h, 3). So no write depends on a log record or manifest edit that may or may not
- *    survive a crash.
+ *    (disk_space.h, rule 3). So no write depends on a log record or manifest edit that may or may
+ *    not survive a crash.
  * 3. The doubt about the log covers all segments that were in use. The doubt ends when the minimum
  *    log number in the manifest is above the numbers of these segments. Until then a flush takes
  *    the place of a sync.
@@ -15,7 +15,8 @@
  * 5. If the disk was too full for a log segment at the open, the first segment is created later.
  *    The log is then in doubt until the manifest names that segment.
  *
- * Any other failure of the log or the manifest breaks the engine (lsm.h, 5).
+ * Any other failure of the log or the manifest puts the engine into its failed state (lsm.h, rule
+ * 5).
  */
 #ifndef KVI_LSM_DOUBT_H
 #define KVI_LSM_DOUBT_H
@@ -32,8 +33,9 @@ typedef struct kvi_lsm_doubt {
     _Atomic uint64_t log;
     /* The manifest's contents on disk are unknown. Written under `manifest_lock`. */
     _Atomic bool manifest;
-    /* The version that results from a failed edit which may be on disk, or NULL. This reference
-     * keeps the version's tables from being deleted. `manifest_lock` protects the field. */
+    /* If a manifest edit has failed but may still be on disk: the version that this edit would
+     * produce. Otherwise NULL. This reference keeps the version's tables from being deleted.
+     * `manifest_lock` protects the field. */
     struct kvi_version *version;
 } kvi_lsm_doubt;
 
@@ -51,12 +53,13 @@ void kvi_lsm_doubt_log(kvi_lsm *l);
  *  its contents unknown, and KV_EIO if the engine is broken. */
 int kvi_lsm_doubt_check_log(kvi_lsm *l) KVI_NODISCARD;
 
-/** Does the next step to replace a log or manifest whose contents on disk are unknown. It may leave
- *  a memtable to be flushed. Called by the flush task before each flush. */
+/** Does the next step to replace a log or manifest whose contents on disk are unknown. The step may
+ *  queue a memtable for flushing. Called by the flush task before each flush. */
 int kvi_lsm_doubt_resolve(kvi_lsm *l) KVI_NODISCARD;
 
-/** Keeps the tables of a failed edit that may be on disk from being deleted, because the next
- *  session may need them. Called by the close, when no task runs. */
+/** A manifest edit that has failed may have reached the disk anyway. This keeps the tables of such
+ *  an edit from being deleted, because the next session may need them. Called by the close, when no
+ *  task runs. */
 void kvi_lsm_doubt_deinit(kvi_lsm_doubt *d);
 
 #endif

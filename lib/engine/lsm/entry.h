@@ -1,5 +1,5 @@
 /*
- * Interprets a stored entry for a reader. Pure.
+ * Interprets a stored entry for a reader. The functions have no side effects.
  */
 #ifndef KVI_LSM_ENTRY_H
 #define KVI_LSM_ENTRY_H

@@ -18,10 +18,10 @@
 
 #include "engine/lsm/lsm.h"
 
-/** Removes completely expired tables that have nothing beneath them. The manifest records neither
- *  the expiry times of a table nor whether it is compressed less for faster reads (`loose`). So
- *  each call also reads these facts from a few table files, until they are known for all tables.
- *  Run by the compaction task between compactions. */
+/** Removes completely expired tables that have no older data beneath them. The manifest records
+ *  neither the expiry times of a table nor whether it is compressed less for faster reads
+ *  (`loose`). So each call also reads these facts from a few table files, until they are known for
+ *  all tables. Run by the compaction task between compactions. */
 int kvi_lsm_expiry_remove_dead(kvi_lsm *l) KVI_NODISCARD;
 
 #endif

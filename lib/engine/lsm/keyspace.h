@@ -39,14 +39,17 @@
 #define KVI_KEYSPACE_PLACED_NAMED 16u
 #define KVI_KEYSPACE_COPIES       UINT32_MAX
 
-/* Key in keyspace 0 that every cluster node has, and no other store. */
+/* A key in keyspace 0 that identifies a cluster node's store: every such store has it, and no other
+ * does. */
 #define KVI_KEYSPACE_NODE 'I'
 
 /* Bytes of the version that ends each value of KVI_KEYSPACE_SERIAL. */
 #define KVI_KEYSPACE_VERSION_LEN 8u
 
-#define KVI_KEYSPACE_BYTE_MAX   239u  /* highest id that is its own prefix */
-#define KVI_KEYSPACE_LONG       0xf0u /* prefixes with n bytes of id begin with this + (n - 1) */
+/* Highest keyspace id whose key prefix is just that one byte. */
+#define KVI_KEYSPACE_BYTE_MAX   239u
+/* If the id takes n bytes, the key prefix's first byte is KVI_KEYSPACE_LONG + (n - 1). */
+#define KVI_KEYSPACE_LONG       0xf0u
 #define KVI_KEYSPACE_PREFIX_MAX 5u
 
 /** Writes the prefix of id to p, which has KVI_KEYSPACE_PREFIX_MAX bytes. Returns its length. */

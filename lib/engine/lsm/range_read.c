@@ -1,12 +1,14 @@
 /*
  * Checks whether range tombstones hide an entry: of one key for a get, of many keys in a row for an
- * iterator. Without range tombstones in this session, nothing here runs (kvi_lsm.ranged).
+ * iterator. This code runs only if the store has had range tombstones since it was opened
+ * (kvi_lsm.ranged).
  */
 #include "engine/lsm/range_read.h"
 #include "engine/lsm/engine.h"
 #include "system/base/check.h"
 
-/* Returns the newest tombstone of one set that covers key and that the reader sees; 0: none. */
+/* Returns the sequence of the newest range tombstone in s that covers key and is visible at
+ * reader_seq; 0: none. */
 static uint64_t newest_of(const kvi_range_tombstones *s, kvi_slice key, uint64_t reader_seq)
 {
     uint64_t newest = 0;

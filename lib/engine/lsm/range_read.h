@@ -20,8 +20,11 @@ typedef struct kvi_lsm_range_filter {
     uint32_t count;
     struct kvi_lsm_range_filter_part {
         kvi_range_tombstones *ranges; /* one sorted run of tombstones; holds a reference */
-        uint32_t place;  /* fragment that has the last key checked (memtable/range_tombstones.h) */
-        uint64_t newest; /* sequence of the newest tombstone over `place`; 0: none */
+        /* The fragment that contains the most recently checked key
+         * (memtable/range_tombstones.h). */
+        uint32_t place;
+        /* Sequence of the newest tombstone that covers the fragment `place`; 0: none. */
+        uint64_t newest;
     } of[KVI_LSM_FULL_MAX + 1 + KVI_RANGE_RUNS_MAX];
 } kvi_lsm_range_filter;
 
@@ -33,7 +36,7 @@ void kvi_lsm_range_filter_deinit(kvi_lsm_range_filter *s);
 /** Copies a filter. The copy takes its own references to the tombstones. */
 void kvi_lsm_range_filter_copy(kvi_lsm_range_filter *to, const kvi_lsm_range_filter *from);
 /** Returns the sequence of the newest tombstone in s->of[i] that covers key; 0: none. Remembers the
- *  position of key there, for the next call. */
+ *  position of key in that set of tombstones, for the next call. */
 uint64_t kvi_lsm_range_filter_newest(kvi_lsm_range_filter *s, uint32_t i, kvi_slice key);
 /** Wraps *tables, a level cursor over these files, in a cursor that skips the tables which range
  *  tombstones hide completely. Such tables are hidden from all later readers, too. Closes *tables

@@ -72,11 +72,12 @@ void kvi_lsm_read_cost_rotate(kvi_lsm *l)
         return;
     atomic_store(&l->memtable_cost, 0);
     kvi_os_mutex_lock(&l->write_lock);
-    /* No early flush if flushes or compactions lag, because a further table would throttle
-     * writers. */
+    /* Do not flush the memtable early if flushes or compactions lag, because a further table would
+     * throttle writers. */
     if (l->imm_count == 0 && atomic_load(&l->level0_count) < l->shape.level0_compact &&
         !atomic_load(&l->disk_space.low) && !kvi_lsm_is_broken(l) &&
         kvi_memtable_claimed(l->active) > l->shape.memtable_bytes / FILLED_PART)
-        (void)!kvi_lsm_rotate(l, 0); /* on failure, scans add up the cost again */
+        /* On failure, later scans accumulate the read cost again, and so cause a retry. */
+        (void)!kvi_lsm_rotate(l, 0);
     kvi_os_mutex_unlock(&l->write_lock);
 }

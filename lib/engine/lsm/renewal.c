@@ -5,11 +5,13 @@
 
 #include "engine/lsm/engine.h"
 
-#define NUMBERS_BITS 18u /* a secret lasts for 2^18 file numbers */
-/* A new secret begins this many file numbers ahead. That is far more than other threads take while
- * its manifest is written, so no file uses the secret before the secret is durable. */
+#define NUMBERS_BITS 18u /* an encryption secret is used for 2^18 file numbers */
+/* A new encryption secret applies only to files this many numbers ahead. Other threads take far
+ * fewer file numbers while the manifest with the secret is written, so no file uses the secret
+ * before the secret is durable. */
 #define AHEAD        (1u << 16)
-#define RETRIES      16u /* attempts to renew within the life of one secret */
+/* Attempts to replace an encryption secret within that secret's lifetime. */
+#define RETRIES      16u
 
 static uint64_t per_number(const kvi_lsm *l)
 {

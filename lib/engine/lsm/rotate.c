@@ -16,7 +16,7 @@ kvi_journal_position kvi_lsm_log_end(const kvi_lsm *l)
 
 /** Creates the next memtable. On a small disk, the last memtable before writers stall gets extra
  *  memory, if the budget has enough. Deletes may fill the extra memory while flushes fail for lack
- *  of space (disk_space.h, 14). */
+ *  of space (disk_space.h, rule 14). */
 static int next_memtable(kvi_lsm *l, size_t need, kvi_memtable **out)
 {
     size_t limit = kvi_max_size(l->shape.memtable_bytes, need);

@@ -11,13 +11,14 @@
 #define MAP_AFTER       64u
 #define SEGMENT_LEAST   ((size_t)2 << 20)
 #define SEGMENT_MOST    ((size_t)8 << 20)
-/* Default size of an idle log: more than writers add while the next segment is prepared. */
+/* Default size of an idle log. It exceeds the bytes that writers add while the next segment is
+ * prepared. */
 #define LOG_REST        ((size_t)2 << 20)
 /* Least memtable size of a store in memory, so that three memtables hold all writes in flight. */
 #define MEMTABLE_LEAST  ((size_t)192 << 10)
 #define TABLE_LEAST     ((size_t)2 << 20) /* least table size, because each table costs a sync */
-/* Tables that a level aims at. Twice as many, plus those of the upper levels, still fit the limit
- * of open tables. */
+/* The target number of tables in a level. Twice as many tables, plus those of the upper levels,
+ * still fit the limit of open tables. */
 #define LEVEL_TABLES    96u
 /* Tables in level 0 that trigger a compaction. More tables cost readers more lookups, but merging
  * more at once writes fewer bytes. */
@@ -25,25 +26,29 @@
 #define LEVEL0_OPEN     4u  /* the least level0_compact, even if few files can be open */
 #define SEGMENTS_MAX    16u /* segments per memtable, at most: each is an open file */
 /* Default of overwrite_percent. With it, each overwritten byte causes 4/3 bytes to be rewritten in
- * the last level, and the files have at most about 7/4 of the live data. */
+ * the last level, and the files take at most about 7/4 of the live data. */
 #define GARBAGE_PERCENT 75u
 
 #define ROOM_UNITS     64u
 #define RESERVE_UNITS  8u
-#define MANIFEST_PART  4u /* the manifest is rewritten at 1 / this of kvi_lsm_room.unit */
+/* The manifest is rewritten when it reaches kvi_lsm_room.unit / MANIFEST_PART bytes. */
+#define MANIFEST_PART  4u
 #define MEMTABLE_FLOOR (UINT64_C(16) << 10)
 #define TABLE_FLOOR    (UINT64_C(32) << 10)
-#define MANIFEST_FLOOR (KVI_MANIFEST_AHEAD / 2) /* a smaller manifest fits its preallocated file */
-/* Changes of the disk size below 1 / this are ignored, because it is known only roughly. */
+/* The least size at which a manifest is rewritten; a smaller one fits its preallocated file. */
+#define MANIFEST_FLOOR (KVI_MANIFEST_AHEAD / 2)
+/* Changes of the disk size by less than 1 / CHANGE_PART are ignored, because the size is known only
+ * roughly. */
 #define CHANGE_PART    8u
 
 /* --- by the budget ------------------------------------------------------------------------ */
 
-/* A node's cache leaves 1 / HEAP_PART of the budget, at most HEAP_MOST, for freed memory that the C
- * library keeps. */
+/* The C library keeps some freed memory. To allow for that, a node's block cache leaves 1 /
+ * HEAP_PART of the budget unused, but at most HEAP_MOST bytes. */
 #define HEAP_PART     10u
 #define HEAP_MOST     ((size_t)32 << 20)
-/* A node moves this many bytes from the memory for pinned table indexes to its block cache. */
+/* In a cluster node, pinned table indexes get up to this many bytes less, and the block cache that
+ * many more. */
 #define PIECES_BYTES  ((size_t)768 << 10)
 /* A standalone store leaves 1 / HEADROOM_PART of the budget free, at most HEADROOM_MOST. */
 #define HEADROOM_PART 16u
@@ -72,7 +77,9 @@ static void derive_shape_in_memory(kvi_lsm_sizes *s, size_t memory)
         s->table_bytes = s->memtable_bytes / 2;
     if (!s->merge_tables)
         s->merge_tables = 4;
-    if (!s->description_bytes) /* no limit, because larger tables would not fit into memory */
+    /* No limit on table metadata: a limit makes tables larger, and those would not fit into
+     * memory. */
+    if (!s->description_bytes)
         s->description_bytes = UINT64_MAX;
     if (!s->level0_compact)
         s->level0_compact = 4;
@@ -80,7 +87,7 @@ static void derive_shape_in_memory(kvi_lsm_sizes *s, size_t memory)
         s->level0_stall = 12;
 }
 
-/** Sizes the memtables so that all of them together, and so the unflushed writes, stay within
+/** Sizes the memtables so that their total, which bounds the unflushed writes, stays within
  *  log_limit. The limit of a single write does not depend on log_limit. */
 static void limit_memtables(kvi_lsm_sizes *s, size_t memory, uint64_t log_limit)
 {

@@ -4,7 +4,7 @@
  *
  * 1. The *room* is what the store's files take plus the free space of the disk, or a quota or
  *    kv_options.disk if that is less. The store's own writes do not change the room. Other programs
- *    do, so each measurement of the disk space (disk_space.h) fits the sizes again.
+ *    do, so each measurement of the disk space (disk_space.h) recomputes the sizes.
  * 2. A *unit* is 1/64 of the room. A memtable and a table take one unit, a log segment half of one,
  *    and the reserve eight. Each size has a minimum, because files take whole blocks.
  * 3. No size exceeds the one that the memory budget gives. So no size shrinks if the room is at
@@ -30,13 +30,13 @@ struct kvi_version_file;
 
 typedef struct kvi_lsm_room {
     /* Fixed after open: */
-    bool followed;       /* the sizes adapt to the disk, and an idle log shrinks with the data */
+    bool followed; /* the sizes adapt to the disk space, and an idle log shrinks if the data does */
     kvi_lsm_sizes ample; /* the sizes that the memory budget gives on a large disk */
-    /* Written under `write_lock`, like the sizes: */
+    /* The fields below are written under `write_lock`, as is kvi_lsm_sizes. */
     uint64_t unit;      /* 1/64 of the disk space for the store, in bytes; 0: not measured yet */
-    _Atomic bool tight; /* the disk space, not the budget, limits the sizes */
-    /* Tables with lower numbers may have been made when the disk had more space, and may need a
-     * split. */
+    _Atomic bool tight; /* the engine's sizes are limited by disk space, not by the memory budget */
+    /* Tables with file numbers below this one may have been made when the disk had more space, and
+     * may need a split. */
     _Atomic uint64_t split_below;
 } kvi_lsm_room;
 
@@ -44,10 +44,12 @@ typedef struct kvi_lsm_room {
 void kvi_lsm_sizes_init(kvi_lsm *l, const kvi_lsm_options *o);
 
 /** Decides how much of the budget the block cache and the pinned indexes leave free. That depends
- *  on the traits, so the opening thread calls it after recovery, and before any task runs. */
+ *  on the store's kvi_lsm_traits, so the opening thread calls it after recovery, and before any
+ *  task runs. */
 void kvi_lsm_sizes_limit_cache(kvi_lsm *l);
 
-/** Returns the least disk space, in bytes, at which no size has to shrink. */
+/** Returns the least disk space, in bytes, at which none of the engine's sizes has to shrink to fit
+ *  the disk. */
 uint64_t kvi_lsm_sizes_ample_room(const kvi_lsm *l);
 
 /** Adapts the sizes to `room`, the bytes of the store's files plus the free space. Takes

@@ -13,8 +13,8 @@
 void kvi_lsm_snapshot_add(kvi_lsm *l, kvi_lsm_snapshot *out)
 {
     KVI_ASSERT(kvi_os_mutex_held(&l->snapshot_lock));
-    /* The time is read before the sequence, so that the snapshot sees every write that has extended
-     * an expiry by that time. */
+    /* The time is read before the sequence, so that the snapshot sees every write that had extended
+     * a key's TTL before that time. */
     out->now_ms = kvi_lsm_now_ms(l);
     out->seq = atomic_load(&l->published);
     out->keeps_newer = false;

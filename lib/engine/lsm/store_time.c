@@ -5,28 +5,30 @@
 
 #include "system/base/check.h"
 
-#define SET_FROM    (18262 * KVI_DAY_MS) /* 2020-01-01: an earlier wall clock has lost the date */
+/* 2020-01-01: a wall clock before this date is assumed to have lost the time. */
+#define SET_FROM    (18262 * KVI_DAY_MS)
 /* Wall clock readings are capped at this value, so that the saved times stay within
  * KVI_TIME_NOTE_LIMIT. */
 #define WALL_LIMIT  (INT64_MAX / 32)
-/* If the wall clock jumps by more than this against the time since boot, someone has set it. */
+/* If the wall clock jumps by more than this relative to the time since boot, someone has set it. */
 #define JUMP_MS     INT64_C(50)
 #define READINGS    4u /* attempts to read both clocks without being preempted */
-/* A new clock offset replaces the previous one if they differ by less than this. So drift does not
- * push real settings of the clock out of the short history. */
+/* A new clock offset overwrites the previous one in the short history of offsets if they differ by
+ * less than this. So mere drift does not evict the offsets that record a real change of the
+ * clock. */
 #define SETTING_MS  KVI_MINUTE_MS
-/* Clocks drift, so a downtime may seem negative. When possible downtimes are compared, a negative
- * one counts like a positive one that is this many times as long. */
+/* Clocks drift, so a downtime may seem negative. When candidates for the downtime are compared, a
+ * negative one counts like a positive one that is this many times as long. */
 #define NEGATIVE_BY 64
 
-/* The least pauses between saves of the store's time, for three cases in this order: after an event
- * that a crash must not undo, while expiries are written, and while values are alive in an idle
- * store. */
+/* The least pauses between saves of the store's time. URGENT_PAUSE_MS applies after an event that a
+ * crash must not undo. PAUSE_MS applies while values with an expiry are written. IDLE_PAUSE_MS
+ * applies while an idle store has values that have yet to expire. */
 #define URGENT_PAUSE_MS KVI_SECOND_MS
 #define PAUSE_MS        KVI_MINUTE_MS
 #define IDLE_PAUSE_MS   (10 * KVI_MINUTE_MS)
 /* In an idle store, the pause between saves of the time grows to 1 / IDLE_PART of the idle time. So
- * a crash after which the machine has lost the date prolongs a value by at most that part of its
+ * if the machine crashes and loses the date, a value expires late by at most 1 / IDLE_PART of its
  * time to live. */
 #define IDLE_PART       8
 
@@ -76,8 +78,8 @@ static int64_t with_skip(kvi_store_time *t, int64_t ms)
     return ms > atomic_load(&t->skip_at_ms) ? ms + atomic_load(&t->skip_ms) : ms;
 }
 
-/** The inverse of with_skip(): returns the time without the skipped downtime at which the store's
- *  time reaches ms. */
+/** The inverse of with_skip(): converts ms, a time of the store, to the same moment without the
+ *  forward jump that makes up for a downtime. */
 static int64_t without_skip(kvi_store_time *t, int64_t ms)
 {
     int64_t at_ms = atomic_load(&t->skip_at_ms);
@@ -85,8 +87,8 @@ static int64_t without_skip(kvi_store_time *t, int64_t ms)
     return ms > at_ms ? later(ms - atomic_load(&t->skip_ms), at_ms + 1) : ms;
 }
 
-/** If the time has already skipped a downtime, adds that skip to the time and the offsets, so that
- *  another skip can follow. */
+/** If the store's time has already jumped forward to make up for a downtime, folds that jump into
+ *  the time and the offsets. Another jump can then be recorded. */
 static void absorb_skip(kvi_time_note *n)
 {
     if (n->time_ms <= n->skip_at_ms)
@@ -104,15 +106,16 @@ static bool is_unset(const kvi_time_note *n, uint32_t i)
     return n->time_ms - n->offsets_ms[i] < SET_FROM;
 }
 
-/** Removes the `count` newest clock offsets from the note. */
+/** Removes the `count` newest clock offsets from the time note n. */
 static void pop(kvi_time_note *n, uint32_t count)
 {
     n->count -= count;
     memmove(n->offsets_ms, n->offsets_ms + count, n->count * sizeof *n->offsets_ms);
 }
 
-/** Adds the offset of a new setting of the wall clock. The new offset replaces the newest saved one
- *  if the two are nearly equal, or if the saved one belongs to a clock that had lost the date. */
+/** Saves the offset between the store's time and the wall clock, after the wall clock was set. The
+ *  new offset replaces the newest saved one if the two are nearly equal, or if the saved one
+ *  belongs to a clock that had lost the date. */
 static void push(kvi_time_note *n, int64_t offset_ms)
 {
     if (n->count > 0 && (is_unset(n, 0) || is_within(offset_ms, n->offsets_ms[0], SETTING_MS)))
@@ -122,9 +125,9 @@ static void push(kvi_time_note *n, int64_t offset_ms)
     n->offsets_ms[0] = offset_ms;
 }
 
-/** Returns the index, from `first` on, of the saved offset that gives the shortest downtime for
- *  this reading of the wall clock. Returns n->count if there is none. A clock that has lost the
- *  date never matches the offset of a valid one, or the reverse. */
+/** Returns the index, from `first` on, of the saved clock offset that implies the shortest downtime
+ *  for this reading of the wall clock. Returns n->count if there is none. An offset saved with a
+ *  valid clock never matches a clock that has lost the date, and vice versa. */
 static uint32_t find_setting(const kvi_time_note *n, uint32_t first, int64_t wall)
 {
     uint32_t best = n->count;
@@ -142,8 +145,9 @@ static uint32_t find_setting(const kvi_time_note *n, uint32_t first, int64_t wal
     return best;
 }
 
-/** Updates the offsets after the wall clock was set to `wall` at n->time_ms. If the clock has
- *  returned to an earlier setting, that offset is used again. */
+/** Updates the saved offsets between the store's time and the wall clock, after the wall clock was
+ *  set to `wall` at n->time_ms. If the clock has returned to an earlier setting, the offset of that
+ *  setting is used again. */
 static void follow_setting(kvi_time_note *n, int64_t wall)
 {
     uint32_t known = find_setting(n, 0, wall);
@@ -154,9 +158,9 @@ static void follow_setting(kvi_time_note *n, int64_t wall)
         push(n, n->time_ms - wall);
 }
 
-/** Handles a wall clock that was corrected after an unknown downtime: schedules a skip of the
- *  store's time by that downtime (store_time.h, 4). A store that has never known the date skips to
- *  the wall clock's date. */
+/** Handles a wall clock that was corrected after an unknown downtime: schedules a forward jump of
+ *  the store's time by that downtime (rule 4 in store_time.h). If the store has never known the
+ *  date, its time jumps to the wall clock's date. */
 static void catch_up(kvi_time_note *n, int64_t wall)
 {
     uint32_t known = find_setting(n, 1, wall);
@@ -243,8 +247,8 @@ void kvi_store_time_resume(kvi_store_time *t, const kvi_time_note *note)
 
 /* --- reading the time ------------------------------------------------------------------------- */
 
-/** Updates the offset if the wall clock was set. Returns the store's time without any skipped
- *  downtime. */
+/** If someone has set the wall clock, updates the offset between it and the store's time. Returns
+ *  the store's time, before any skip over downtime is added. */
 KVI_COLD static int64_t notice_setting(kvi_store_time *t)
 {
     kvi_time_note *n = &t->note;
@@ -268,8 +272,8 @@ KVI_COLD static int64_t notice_setting(kvi_store_time *t)
     return ms;
 }
 
-/* The wall clock gives the time while it agrees with the time since boot. So an expiry is exact to
- * its millisecond, although the two clocks do not tick together. */
+/* The time is taken from the wall clock, as long as that agrees with the time since boot. So an
+ * expiry is exact to its millisecond, although the two clocks do not tick together. */
 static int64_t read_time(kvi_store_time *t)
 {
     int64_t ms = wall_ms(t) + atomic_load(&t->offset_ms), last_ms = atomic_load(&t->last_ms);
@@ -320,8 +324,8 @@ bool kvi_store_time_learn_date(kvi_store_time *t, int64_t date_ms)
 /* --- expiries --------------------------------------------------------------------------------- */
 
 /** Returns whether the saved guarded_ms, the latest expiry that was written while the downtime was
- *  unknown, is too outdated. That is so if, after a crash, skipping the downtime would shorten a
- *  value's life by more than PAUSE_MS. */
+ *  unknown, must be saved again. That is so if, after a crash, advancing the store's time by the
+ *  downtime would shorten a value's life by more than PAUSE_MS. */
 static bool guard_lags(const kvi_store_time *t)
 {
     return t->note.guarded_ms > t->noted_guard_ms + PAUSE_MS;
@@ -377,7 +381,7 @@ int64_t kvi_store_time_note_due(kvi_store_time *t)
     int64_t noted_ms = atomic_load(&t->noted_ms), due_ms = KVI_STORE_TIME_NEVER;
     bool alive;
 
-    (void)read_time(t); /* detects whether the wall clock was set */
+    (void)read_time(t); /* detects whether someone has changed the wall clock */
     kvi_os_mutex_lock(&t->lock);
     alive = noted_ms < t->note.last_expiry_ms;
     if (atomic_load(&t->found_expired) || (t->new_offset && t->wrote_expiry) ||
@@ -414,7 +418,8 @@ static kvi_time_note make_note(kvi_store_time *t, bool takes)
 
     (void)read_time(t);
     kvi_os_mutex_lock(&t->lock);
-    if (takes) /* before the time is loaded, so that the saved time covers all reads so far */
+    /* Clear the flag before reading the time, so that the saved time covers all reads so far. */
+    if (takes)
         atomic_store(&t->found_expired, false);
     note = t->note;
     note.time_ms = atomic_load(&t->last_ms);
@@ -441,8 +446,9 @@ void kvi_store_time_note_failed(kvi_store_time *t)
 {
     kvi_os_mutex_lock(&t->lock);
     t->wrote_expiry = true; /* so the time is saved again after a pause, and at the close */
-    /* After the failed write, it is unknown which guarded_ms the manifest has. Assume 0, so that
-     * saving the time is urgent again if values were written while the downtime was unknown. */
+    /* After the failed write, the value of guarded_ms in the manifest is unknown, so assume 0. If
+     * values were written while the length of the downtime was unknown, that makes saving the time
+     * urgent again. */
     t->noted_guard_ms = 0;
     kvi_os_mutex_unlock(&t->lock);
 }

@@ -108,7 +108,7 @@ void kvi_lsm_task_request(kvi_lsm_task *t)
 void kvi_lsm_task_postpone(kvi_lsm_task *t, uint64_t due_ns)
 {
     KVI_ASSERT(atomic_load(&t->requests) > 0);
-    t->job.due_ns = due_ns; /* safe, because the executor does not hold a running job */
+    t->job.due_ns = due_ns; /* safe, because the executor does not access a job while it runs */
     kvi_lsm_task_request(t);
 }
 
@@ -123,6 +123,7 @@ void kvi_lsm_task_request_after(kvi_lsm_task *t, uint64_t delay_ns)
     atomic_store(&c->timed, t);
     atomic_fetch_add(&c->busy, 1);
     c->exec->ops->submit_after(c->exec, &c->timer, delay_ns);
-    if (kvi_lsm_task_group_is_stopping(c)) /* the stopping thread may have missed the timer */
+    /* The thread that stops the group may not have seen this timer. */
+    if (kvi_lsm_task_group_is_stopping(c))
         timer_cancel(c);
 }

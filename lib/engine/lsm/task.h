@@ -26,17 +26,19 @@ typedef struct kvi_lsm_task_group {
     _Atomic uint32_t running; /* tasks that are inside their `run` function */
     _Atomic bool stopping;
     kvi_os_event idle;
-    void (*after)(void *user); /* called after each run of a task, once `running` excludes it */
+    /* Called after each run of a task, once `running` no longer counts that task. */
+    void (*after)(void *user);
     void *user;
     kvi_os_job timer;
-    _Atomic(struct kvi_lsm_task *) timed; /* the task that the timer requests */
+    _Atomic(struct kvi_lsm_task *) timed; /* the task that is scheduled when the timer fires */
 } kvi_lsm_task_group;
 
 typedef struct kvi_lsm_task {
     kvi_os_job job;
     kvi_lsm_task_group *task_group;
-    _Atomic uint32_t requests; /* requests since the last run began; 0: idle */
-    void (*run)(void *user);   /* does a limited amount of work, then returns */
+    /* Number of requests to run the task since its last run began; 0: the task is idle. */
+    _Atomic uint32_t requests;
+    void (*run)(void *user); /* does a limited amount of work, then returns */
     void *user;
 } kvi_lsm_task;
 

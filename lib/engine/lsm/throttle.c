@@ -9,20 +9,22 @@
 #define NS_PER_S     KVI_SECOND_NS
 #define US_PER_S     (KVI_SECOND_NS / KVI_US_NS)
 #define HALF_LIFE_US US_PER_S /* time after which measurements lose half of their weight */
-#define BYTES_MAX    (UINT64_C(1) << 32) /* caps the bytes of one call, against overflow */
-/* Caps `lowered`, which would grow without bound while the clock stands still. */
+/* Caps the bytes counted in one call, to prevent overflow. */
+#define BYTES_MAX    (UINT64_C(1) << 32)
+/* The upper limit of the throttle's field `lowered`, which would grow without bound while the clock
+ * stands still. */
 #define LOWERED_MAX  (UINT64_C(1) << 40)
 #define RATE_MAX     (UINT64_C(1) << 40) /* caps rates, so that no product overflows */
 #define TABLE        KVI_LSM_THROTTLE_TABLE_PARTS
 #define SLOWEST      8u /* writers always get at least 1 / this of the measured rate */
 
-/** Returns rate, measured over a short time, capped at kv_options.write_rate. */
+/** Caps `rate`, which was measured over a short time, at kv_options.write_rate. */
 static uint64_t allowed(const kvi_lsm *l, uint64_t rate)
 {
     return l->rate_limit.rate > 0 ? kvi_min_u64(rate, l->rate_limit.rate) : rate;
 }
 
-/** Returns the bytes of level 0 that compactions remove per second; 0: unknown. Before the first
+/** Returns how many bytes per second compactions remove from level 0; 0: unknown. Before the first
  *  measurement, returns a fraction of the flush rate, because flushes have priority over
  *  compactions. */
 static uint64_t lowering_rate(const kvi_lsm *l)
@@ -34,7 +36,7 @@ static uint64_t lowering_rate(const kvi_lsm *l)
     return allowed(l, b->lowered * US_PER_S / b->compacted_us);
 }
 
-/** Returns the rate at which writers may add data so that level 0 stops growing; 0: no limit. */
+/** Returns the write rate at which level 0 stops growing; 0: no limit. */
 static uint64_t settling_rate(const kvi_lsm *l, uint64_t rate)
 {
     uint64_t stall = l->shape.level0_stall * TABLE;
@@ -50,7 +52,7 @@ static uint64_t settling_rate(const kvi_lsm *l, uint64_t rate)
     return rate / SLOWEST + 1;
 }
 
-/** Returns the free part of the active memtable, in units of which a whole memtable has TABLE. */
+/** Returns the free part of the active memtable, on a scale from 0 (full) to TABLE (empty). */
 static uint64_t memtable_headroom(const kvi_lsm *l)
 {
     uint64_t memtable = l->shape.memtable_bytes;
@@ -121,7 +123,9 @@ static void pay(kvi_lsm *l)
     }
     bytes = ns * b->rate / NS_PER_S;
     b->paid += bytes;
-    b->paid_ns += time_ns(b, bytes); /* not `now`, so that a fraction of a byte is not lost */
+    /* Advance by whole bytes, not to `now`, so that the time for a fraction of a byte is not
+     * lost. */
+    b->paid_ns += time_ns(b, bytes);
 }
 
 void kvi_lsm_throttle_update(kvi_lsm *l)
@@ -153,8 +157,8 @@ void kvi_lsm_throttle_compacted(kvi_lsm *l, uint64_t ns, uint64_t bytes, uint64_
                                 uint64_t unmerged)
 {
     kvi_lsm_throttle *b = &l->throttle;
-    /* Old measurements fade only after a full level 0 was compacted, because work on deeper levels
-     * may take longer than HALF_LIFE_US. */
+    /* Old measurements decay only once as many bytes as fill level 0 were compacted, because work
+     * on deeper levels may take longer than HALF_LIFE_US. */
     uint64_t some = (uint64_t)l->shape.level0_compact * l->shape.memtable_bytes;
 
     kvi_os_mutex_lock(&l->write_lock);

@@ -49,15 +49,19 @@ enum kvi_lsm_throttle_reason {
 typedef struct kvi_lsm_throttle {
     uint64_t rate; /* bytes per second that writers may add; 0: no limit */
     enum kvi_lsm_throttle_reason why;
-    uint64_t charged, paid;         /* bytes written and paid for; their difference is the debt */
+    /* Bytes written, and bytes that the rate has allowed so far; the excess is the debt. */
+    uint64_t charged, paid;
     uint64_t paid_ns;               /* monotonic time up to which `paid` is computed */
     uint64_t lowered, compacted_us; /* bytes that left level 0 recently, and the time that took */
-    uint64_t merged;     /* fractions of level 0 tables that the running compaction has merged */
-    uint64_t unmerged;   /* fractions of level 0 tables that are still to be merged; 0: none */
+    /* The level 0 tables that the running compaction has merged, in units of 1 /
+     * KVI_LSM_THROTTLE_TABLE_PARTS of a table. */
+    uint64_t merged;
+    /* The level 0 tables that are still to be merged, in the same units; 0: none. */
+    uint64_t unmerged;
     uint64_t flush_rate; /* bytes per second of recent flushes; 0: unknown */
     /* disk_is_slow: the last flush has found the disk slower than compression. flush_was_late:
      * writers had to wait for the last flush. Both flags decide whether the next flush compresses
-     * (background/flush.c, 6). Only the flush task uses them. */
+     * (background/flush.c, rule 6). Only the flush task uses them. */
     bool disk_is_slow, flush_was_late;
     _Atomic uint64_t flush_begin_ns; /* start of the running flush, or 0; set without a lock */
 } kvi_lsm_throttle;
@@ -66,8 +70,8 @@ typedef struct kvi_lsm_throttle {
  *  as do the functions below unless they say otherwise. */
 void kvi_lsm_throttle_start(kvi_lsm *l);
 
-/** Computes the rate again after the number of level 0 tables or full memtables, or one of the
- *  measurements, has changed. Requires `write_lock`. */
+/** Recomputes the allowed write rate. Called after a change in the number of level 0 tables, the
+ *  number of full memtables, or a measured speed. Requires `write_lock`. */
 void kvi_lsm_throttle_update(kvi_lsm *l);
 
 /** Records that a compaction worked for ns and moved bytes out of level 0. `merged` and `unmerged`
@@ -79,9 +83,9 @@ void kvi_lsm_throttle_compacted(kvi_lsm *l, uint64_t ns, uint64_t bytes, uint64_
 /** Records that a flush wrote bytes in ns. */
 void kvi_lsm_throttle_flushed(kvi_lsm *l, uint64_t ns, uint64_t bytes);
 
-/** Adds the bytes of a write to the debt, the bytes written ahead of the limit. Returns the value
- *  of kvi_lsm_delay.until that the writer has to wait for. Requires `write_lock`. lsm.h has the
- *  functions for writers. */
+/** Adds the bytes of a write to the debt, the bytes written ahead of the rate limit. Returns the
+ *  value of kvi_lsm_delay.until that the writer has to wait for. Requires `write_lock`. lsm.h has
+ *  the functions for writers. */
 uint64_t kvi_lsm_throttle_charge(kvi_lsm *l, uint64_t bytes);
 
 #endif

@@ -6,7 +6,8 @@
  */
 #include "engine/lsm/engine.h"
 
-/* Limits of the retry pause while the time from kvi_lsm_give_time() lags behind its estimate. */
+/* The shortest and the longest pause between checks of the time, while the time set by
+ * kvi_lsm_give_time() lags behind what the wall clock predicts. */
 #define LATE_MIN_MS 5
 #define LATE_MAX_MS (5 * KVI_SECOND_MS)
 
@@ -27,8 +28,8 @@ void kvi_lsm_garbage_snapshot_ended(kvi_lsm *l, const kvi_lsm_snapshot *s)
     kvi_os_mutex_lock(&l->write_lock);
     kvi_lsm_garbage_wake(l);
     kvi_os_mutex_unlock(&l->write_lock);
-    /* Start the compaction at once: stalled deletes wait only for work that is requested, not for a
-     * timer (disk_space.h, 10). */
+    /* Start the compaction at once: a stalled delete waits only for compactions that are requested
+     * already, not for one that a timer will start (rule 10 in disk_space.h). */
     if (atomic_load(&l->room.tight) && kvi_lsm_disk_space_is_low(l))
         kvi_lsm_task_request(&l->compact_task);
 }
@@ -73,7 +74,8 @@ static int64_t estimate_given(kvi_lsm *l)
 }
 
 /* Estimates the milliseconds until the time from kvi_lsm_give_time() reaches at_ms. If that should
- * have happened already, returns how late it is, so that successive retry pauses double. */
+ * have happened already, returns how late it is by now, so that the pauses between retries
+ * double. */
 static uint64_t until_given(kvi_lsm *l, int64_t at_ms)
 {
     int64_t now_ms = estimate_given(l);

@@ -11,7 +11,7 @@
 
 #define SLICES_A_TRY 64u
 
-enum { GRACE_NONE, GRACE_RUNNING, GRACE_OVER }; /* kvi_lsm.grace_state */
+enum { GRACE_NONE, GRACE_RUNNING, GRACE_OVER }; /* the values of kvi_lsm.grace_state */
 
 void kvi_lsm_waiters_take(kvi_list *from, kvi_list *to)
 {
@@ -89,8 +89,8 @@ static bool is_blocked(kvi_lsm *l, const kvi_lsm_task *helper)
     return helper == &l->clean_task && kvi_lsm_background_is_busy(l);
 }
 
-/* Requests `helper` only if that task can make progress now. A futile run would wake the stalled
- * writers when it ends, as every task does, so the writer would spin. */
+/* Schedules the task `helper` only if that task can make progress now. A futile run would wake the
+ * stalled writers when it ends, as every task does, so the writer would spin. */
 int kvi_lsm_stall(kvi_lsm *l, kvi_lsm_waiter *waiter, kvi_lsm_task *helper)
 {
     waiter->goes_on = false;
@@ -160,7 +160,7 @@ void kvi_lsm_unstall_idle(void *lsm)
 }
 
 /** Fails the stalled writers for lack of disk space. Deletes on a small disk are told to retry
- *  instead, because they may still fill the last memtable (disk_space.h, 14). */
+ *  instead, because they may still fill the last memtable (disk_space.h, rule 14). */
 static void fail_stalled_on_full_disk(kvi_lsm *l)
 {
     kvi_list woken;
@@ -181,8 +181,8 @@ void kvi_lsm_fail_stalled(kvi_lsm *l, int err)
 {
     KVI_ASSERT(err < 0);
     /* If a store in memory is full, deletes may go on although background work has failed. So all
-     * writers retry, and the admission check refuses those that do not delete (disk_space.h, 3 and
-     * 6). */
+     * writers retry, and the admission check refuses those that do not delete (rules 3 and 6 in
+     * disk_space.h). */
     if (err != KV_ENOSPC || atomic_load(&l->broken) != KV_OK)
         wake_list(l, &l->stalled, err);
     else if (l->ephemeral)

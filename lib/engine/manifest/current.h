@@ -22,8 +22,8 @@ int kvi_current_unlock(kvi_os_dir *dir, kvi_crypt *crypt, uint8_t store_id[16],
 int kvi_current_prepare(kvi_os_dir *dir, const uint8_t store_id[16], uint64_t manifest_no,
                         const kvi_crypt *crypt) KVI_NODISCARD;
 
-/** Durably renames the file of kvi_current_prepare() to CURRENT. After a failure either version of
- *  CURRENT may be on disk. */
+/** Durably renames the file that kvi_current_prepare() has written to CURRENT. After a failure
+ *  either version of CURRENT may be on disk. */
 int kvi_current_switch(kvi_os_dir *dir) KVI_NODISCARD;
 
 #endif

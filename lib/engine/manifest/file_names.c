@@ -63,8 +63,8 @@ void kvi_file_name_kept(kvi_file_name out, uint64_t number)
     make(out, &kept_form, number);
 }
 
-/* Parses the number, then compares the name that it makes with this one, so that each file has
- * exactly one name. */
+/* Parses the file number in `name`, formats a name from that number, and compares the two names. So
+ * only the canonical spelling matches. */
 static bool matches(const name_form *form, const char *name, uint64_t *number)
 {
     size_t before_len = strlen(form->before);
@@ -75,7 +75,8 @@ static bool matches(const name_form *form, const char *name, uint64_t *number)
     if (strncmp(name, form->before, before_len) != 0)
         return false;
     for (p = name + before_len; *p >= '0' && *p <= '9'; p++)
-        /* Too many digits overflow, and the comparison below fails. */
+        /* If there are too many digits, n overflows. The comparison of the names below then
+         * fails. */
         n = n * 10 + (uint64_t)(*p - '0');
     if (n == 0 || strcmp(p, form->after) != 0)
         return false;

@@ -1,9 +1,9 @@
 /*
  * The names of a store's files: LOCK, CURRENT, MANIFEST-000001, 000002.log, 000003.sst,
- * 000003.sst.damaged, and the temporary names CURRENT.libkv-new and 000004.libkv-new. Pure. A name
- * alone does not make a file the store's (lsm/recovery/own_files.h). A node's directory also has
- * PLACE, which is empty and never changes (lsm/recovery/birth_mark.c); a listing treats it like a
- * foreign file.
+ * 000003.sst.damaged, and the temporary names CURRENT.libkv-new and 000004.libkv-new. The functions
+ * have no side effects. A name alone does not prove that a file belongs to the store
+ * (lsm/recovery/own_files.h). A node's directory also has PLACE, which is empty and never changes
+ * (lsm/recovery/birth_mark.c); a listing treats it like a foreign file.
  */
 #ifndef KVI_MANIFEST_FILE_NAMES_H
 #define KVI_MANIFEST_FILE_NAMES_H
@@ -39,8 +39,8 @@ void kvi_file_name_new(kvi_file_name out, uint64_t number);
 void kvi_file_name_table(kvi_file_name out, uint64_t number);
 void kvi_file_name_kept(kvi_file_name out, uint64_t number);
 
-/** Returns the kind of a file name, and sets *number if it has one. Only names exactly as the store
- *  makes them have a kind. */
+/** Returns the kind of a file name, and sets *number if the name contains a file number. A name is
+ *  recognized only if it is spelled exactly as the store writes it. */
 enum kvi_file_name_kind kvi_file_name_parse(const char *name, uint64_t *number);
 
 #endif

@@ -9,7 +9,8 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-#define PIECE_MIN 512u /* smallest piece of zeros that is tried on a full disk */
+/* On a full disk, the smallest write of zeros that is tried to preallocate the manifest. */
+#define PIECE_MIN 512u
 
 void kvi_manifest_init(kvi_manifest *m, const kvi_mem *mem, kvi_os_dir *dir)
 {
@@ -22,14 +23,14 @@ static int refuse(const kvi_manifest *m)
     return kvi_error_set(m->broken, "an earlier write to the manifest failed: reopen the store");
 }
 
-/* Returns the stored length of the payload in b. */
+/* Returns the length on disk of the record payload in b, including any encryption trailer. */
 static size_t stored_len(const kvi_journal *j, const kvi_buf *b)
 {
     return b->len - KVI_JOURNAL_RECORD_HEADER + (j->cipher.crypt ? KVI_CRYPT_TRAILER_LEN : 0);
 }
 
-/* Seals the record in b, which has its payload after space for the header, then writes and syncs
- * it. */
+/* Fills in the header of the record in b, then writes and syncs the record. b holds space for the
+ * header, followed by the payload. */
 static int write_record(kvi_journal *j, kvi_buf *b, uint32_t count, uint64_t at)
 {
     size_t payload_len = stored_len(j, b);
@@ -47,17 +48,17 @@ static int write_record(kvi_journal *j, kvi_buf *b, uint32_t count, uint64_t at)
     return err ? err : kvi_journal_sync(j);
 }
 
-/* Writes the header's link note: `before` and `after` are the oldest log that must exist before and
- * after the manifest's next record, and next_file is the next file number. With both logs in it,
- * the note is true whether or not that record reaches the disk. */
+/* Writes the header's link note: `before` is the oldest log that must exist until the manifest's
+ * next record is written, and `after` the oldest one from then on. next_file is the next file
+ * number. With both log numbers, the note is true whether or not that record reaches the disk. */
 static int put_link(const kvi_journal *j, uint64_t before, uint64_t after, uint64_t next_file)
 {
     return kvi_journal_put_note(j, KVI_JOURNAL_LINK_NOTE,
                                 &(kvi_journal_note){{before, after, next_file}});
 }
 
-/* Records the file's id and change time in its header. Called directly after another write to the
- * file, which has set that time. */
+/* Records the manifest file's id and change time (ctime) in its header. Called directly after
+ * another write to the file, which has set that time. */
 static void stamp(kvi_manifest *m)
 {
     kvi_file_name name;
@@ -71,7 +72,7 @@ static void stamp(kvi_manifest *m)
 }
 
 /* Writes the stamp (the file's id and change time) twice: the first write updates the file's change
- * time, and the second records it. */
+ * time, and the second stores that new time in the stamp. */
 void kvi_manifest_put_stamp(kvi_manifest *m)
 {
     stamp(m);
@@ -138,7 +139,8 @@ static int write_manifest(kvi_os_dir *dir, const char *name, const kvi_manifest_
     return KV_OK;
 }
 
-/* Writes the new manifest, and points CURRENT to it. *switching: CURRENT may have changed. */
+/* Writes the new manifest, and points CURRENT to it. Sets *switching once CURRENT may have
+ * changed. */
 static int roll(kvi_manifest *m, const kvi_manifest_state *state, uint64_t manifest_no,
                 kvi_buf *record, uint32_t count, kvi_journal *out, bool *switching)
 {
@@ -174,8 +176,9 @@ static int roll(kvi_manifest *m, const kvi_manifest_state *state, uint64_t manif
     return err;
 }
 
-/* Writes zeros after the end: enough for a record of len bytes and, if the disk has space, for
- * later ones. A failure does no harm: there are only zeros, or nothing, after the last record. */
+/* Preallocates the manifest by writing zeros after its last record: enough for a record of len
+ * bytes and, if the disk has space, for later records. A failure does no harm: there are only
+ * zeros, or nothing, after the last record. */
 static int make_space(kvi_manifest *m, uint64_t len)
 {
     static const uint8_t zeros[KVI_MANIFEST_AHEAD / 4];
@@ -255,8 +258,8 @@ int kvi_manifest_roll(kvi_manifest *m, const kvi_manifest_state *state, uint64_t
         stamp(m);
     } else if (switching) {
         m->broken = err;
-        /* Remember the new manifest, so that the next roll deletes it. If there is no memory to
-         * remember it, the next open deletes it. */
+        /* Remember the new manifest, so that the next rewrite of the manifest (a roll) deletes it.
+         * If there is no memory to remember it, the next open deletes it. */
         (void)!kvi_buf_append(&m->unsure, &manifest_no, sizeof manifest_no);
     }
     kvi_buf_deinit(&record);
@@ -272,13 +275,14 @@ bool kvi_manifest_needs_roll(const kvi_manifest *m, const kvi_version *v, uint64
         return true;
     if (m->end < most)
         return false;
-    /* The state may have shrunk since the first record was written. */
+    /* Also compare with the size of the current state, which may have shrunk since the manifest's
+     * first record was written. */
     return m->end / 2 >= m->full_end || m->end / 2 >= kvi_manifest_state_max_len(v);
 }
 
 /* --- appending ---------------------------------------------------------------------------- */
 
-/* Writes the session mark that precedes the first edit of a session. */
+/* Writes the marker record that precedes the first manifest edit after the store is opened. */
 static int put_mark(kvi_manifest *m)
 {
     int err = kvi_journal_resume(&m->journal, &m->end);
@@ -304,7 +308,8 @@ static int append_record(kvi_manifest *m, kvi_buf *record, uint32_t count, uint6
     if (!err)
         err = kvi_journal_watermark(&m->journal, m->end + record->len);
     if (!err) {
-        stamp(m); /* shares the watermark's page, so it adds nothing to the sync */
+        /* The stamp is in the same page as the watermark, so it adds no I/O to the sync. */
+        stamp(m);
         err = kvi_journal_sync(&m->journal);
     }
     if (!err) {
@@ -409,8 +414,8 @@ void kvi_manifest_finish(kvi_manifest *m, const kvi_manifest_closed *closed)
     kvi_journal_note note = {{closed->last_log, 0, m->end}};
     kvi_journal_note last = {{closed->last_seq, 0, closed->newest_log}};
 
-    /* Only a fully synced manifest can be finished. A session mark without a later edit is
-     * unsynced. */
+    /* Only a fully synced manifest can be marked as finished. The record that marks the start of a
+     * session stays unsynced until an edit follows it. */
     if (!m->journal.file || m->broken || m->journal.watermark != m->end)
         return;
     if (kvi_manifest_is_finished(m, closed))

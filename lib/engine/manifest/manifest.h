@@ -50,7 +50,8 @@
 /* Default size in bytes at which a manifest is rolled: replaced by a new one with the whole
  * state. */
 #define KVI_MANIFEST_ROLL  (UINT64_C(64) << 10)
-#define KVI_MANIFEST_AHEAD (UINT64_C(16) << 10) /* approximate bytes of zeros written ahead */
+/* Approximate bytes of zeros preallocated after the last record. */
+#define KVI_MANIFEST_AHEAD (UINT64_C(16) << 10)
 
 /** The identity of a store, fixed at its creation. */
 typedef struct kvi_manifest_store {
@@ -64,7 +65,7 @@ typedef struct kvi_manifest_store {
     kvi_crypt *crypt; /* the engine owns it; NULL: the store was opened without a key */
 } kvi_manifest_store;
 
-/** Notes that closing a store leaves in its manifest. All 0: nothing is known. */
+/** The facts that a store records in its manifest when it is closed. All 0: nothing is known. */
 typedef struct kvi_manifest_closed {
     uint64_t last_log;   /* newest log with data that is in no table; 0: none */
     uint64_t newest_log; /* newest log that existed; 0: none */
@@ -80,13 +81,15 @@ typedef struct kvi_manifest_stamp {
 typedef struct kvi_manifest_state {
     kvi_manifest_store store;
     uint64_t flushed_seq, min_log, next_file;
-    bool has_log;               /* min_log is the number of a log that must exist */
-    kvi_version *version;       /* owned */
-    bool finished;              /* after a load: no edit was begun since a clean close */
-    kvi_manifest_closed closed; /* after a load, if `finished`: the notes of that close */
-    uint64_t manifest_no;       /* after a load: the file number of the manifest */
-    /* After a load: the header has a next file number, so a table with a higher number can prove
-     * that the manifest is an older copy (invariant 11 above). Releases before 0.6.0 write none. */
+    bool has_log;         /* min_log is the number of a log that must exist */
+    kvi_version *version; /* owned */
+    bool finished;        /* after a load: no edit was begun since a clean close */
+    /* After a load, if `finished`: what that clean close has recorded. */
+    kvi_manifest_closed closed;
+    uint64_t manifest_no; /* after a load: the file number of the manifest */
+    /* After a load: true if the manifest's header has a next file number. Then a table with a
+     * higher number can prove that the manifest is an older copy (invariant 11 above). Releases
+     * before 0.6.0 write none. */
     bool has_link;
     kvi_manifest_stamp stamp; /* after a load: the stamp in the header */
     kvi_time_note time;
@@ -96,21 +99,24 @@ typedef struct kvi_manifest {
     const kvi_mem *mem;
     kvi_os_dir *dir; /* borrowed */
     kvi_journal journal;
-    uint64_t end;               /* offset of the next record */
-    uint64_t prepared;          /* end of the space that the file has on disk, as far as is known */
-    uint64_t bytes;             /* size of the file */
-    kvi_manifest_closed closed; /* the notes that the open has found */
-    kvi_manifest_stamp stamp;   /* the file's id and change time, as last read or written */
-    uint64_t reserved;          /* the next file number that the header's link note has */
-    uint64_t first_log;         /* the minimum log number if that log exists, or 0 */
-    uint64_t full_end;          /* end of the first record, which has the whole state */
-    int broken;                 /* KV_OK, or the error that now fails every append */
-    /* Numbers (uint64_t) of the new manifests of failed rolls. CURRENT on disk may name one of
-     * them. */
+    uint64_t end;      /* offset of the next record */
+    uint64_t prepared; /* the file is known to have disk space allocated up to this offset */
+    uint64_t bytes;    /* size of the file */
+    kvi_manifest_closed closed; /* the header's notes about the last close, as read at the open */
+    kvi_manifest_stamp stamp;   /* the manifest file's id and ctime, as last read or written */
+    /* The next file number, as recorded in the link note of the manifest's header. */
+    uint64_t reserved;
+    uint64_t first_log; /* the number of the oldest needed log, if that log exists; otherwise 0 */
+    uint64_t full_end;  /* end of the first record, which has the whole state */
+    int broken;         /* KV_OK, or the error that now fails every append */
+    /* File numbers (uint64_t) of new manifests to which a switch has failed. CURRENT on disk may
+     * still name one of them. */
     kvi_buf unsure;
-    bool damaged;         /* the manifest or CURRENT must be rewritten, so a roll is due */
-    bool dir_sync_failed; /* the last roll may have failed in a sync of the directory */
-    bool names_old_table; /* a record names a table from before the last key change */
+    bool damaged; /* the manifest or CURRENT must be rewritten, so a new manifest is due */
+    /* The last rewrite of the manifest (roll) may have failed in a sync of the directory. */
+    bool dir_sync_failed;
+    /* A record names a table from before the last change of the encryption key. */
+    bool names_old_table;
 } kvi_manifest;
 
 /** Reads the manifest that CURRENT names into *out. out->next_file is above every file number in
@@ -121,9 +127,9 @@ int kvi_manifest_load(const kvi_mem *mem, kvi_os_dir *dir, kvi_crypt *crypt,
                       kvi_version_obsolete_fn *on_obsolete, void *user, kvi_manifest_state *out)
     KVI_NODISCARD;
 
-/** For a salvage: reads manifest manifest_no of the store state->store.id, whatever CURRENT names.
- *  Sets *state to the state before the first damaged record. *whole: no record is damaged. Appends
- *  the numbers (uint64_t) of removed tables to removed. */
+/** For a salvage: reads manifest manifest_no of the store state->store.id, even if the file CURRENT
+ *  names another manifest. Sets *state to the state before the first damaged record. *whole: no
+ *  record is damaged. Appends the numbers (uint64_t) of removed tables to removed. */
 int kvi_manifest_salvage(const kvi_mem *mem, kvi_os_dir *dir, uint64_t manifest_no,
                          kvi_version_obsolete_fn *on_obsolete, void *user,
                          kvi_manifest_state *state, kvi_buf *removed, bool *whole) KVI_NODISCARD;
@@ -134,14 +140,15 @@ int kvi_manifest_salvage(const kvi_mem *mem, kvi_os_dir *dir, uint64_t manifest_
  *  A table is deleted only after the edit that removes it is in force. So if the current manifest
  *  names a table that is missing, the store did not delete it. If the directory has other tables
  *  instead, the manifest may be an older copy, restored from a backup, and opening the store with
- *  that copy would delete the newer tables as orphans. Otherwise the missing table is damage of its
- *  own (lsm/damage.h). */
+ *  that copy would delete the newer tables as orphans. If the directory has no such tables, the
+ *  missing table is handled as ordinary damage (lsm/damage.h). */
 int kvi_manifest_check_tables(const kvi_dir_listing *files, const kvi_version *v) KVI_NODISCARD;
 
 /** Returns whether the table's file exists. */
 bool kvi_manifest_table_exists(const kvi_dir_listing *files, const kvi_version_file *f);
 
-/** Initializes m without an open file. kvi_manifest_open() or the first roll opens one. */
+/** Initializes m without an open file. kvi_manifest_open() or the first switch to a new manifest (a
+ *  roll) opens the file. */
 void kvi_manifest_init(kvi_manifest *m, const kvi_mem *mem, kvi_os_dir *dir);
 
 /** Like kvi_manifest_load(), but keeps the file open in m. m must not have an open file yet. salt:
@@ -151,8 +158,8 @@ int kvi_manifest_open(kvi_manifest *m, kvi_crypt *crypt, uint64_t salt,
     KVI_NODISCARD;
 
 /** Prepares an opened manifest for edits. Makes its contents and CURRENT durable, because the last
- *  session may not have synced them. Until this call or a roll, nothing in the manifest may be
- *  relied on to survive a crash. */
+ *  session may not have synced them. Until this call, or a switch to a new manifest, nothing in the
+ *  manifest may be relied on to survive a crash. */
 int kvi_manifest_resume(kvi_manifest *m, const kvi_manifest_store *store) KVI_NODISCARD;
 
 /** Writes state to a new manifest with number manifest_no, and makes CURRENT name it. The number
@@ -163,10 +170,10 @@ int kvi_manifest_roll(kvi_manifest *m, const kvi_manifest_state *state, uint64_t
     KVI_NODISCARD;
 
 /** Returns whether it is time to replace the manifest by a new one. It is time if the manifest has
- *  reached `bytes`, and more than half of the manifest is edits or is not needed to describe v, the
- *  current version. With low_space, a smaller size is enough. Also returns true once the last table
- *  from before a key change is gone, so that no record names a table that the old key could
- *  forge. */
+ *  reached `bytes`, and more than half of the manifest consists of edits, or is not needed to
+ *  describe v, the current version. With low_space, a smaller size is enough. Also returns true
+ *  once the last table from before a change of the encryption key is gone. Then no record names a
+ *  table that a holder of the old key could forge. */
 bool kvi_manifest_needs_roll(const kvi_manifest *m, const kvi_version *v, uint64_t bytes,
                              bool low_space);
 
@@ -175,20 +182,21 @@ bool kvi_manifest_needs_roll(const kvi_manifest *m, const kvi_version *v, uint64
 int kvi_manifest_append(kvi_manifest *m, const kvi_version_edit *e) KVI_NODISCARD;
 
 /** Raises the stored next file number, with one sync. Called before a table with unsynced writes
- *  gets its name, so that after a crash the table does not make the manifest look like an older
- *  copy. May be called before kvi_manifest_resume(). Fails like kvi_manifest_append(). */
+ *  gets its name. Without this call, recovery after a crash would find a table number that the
+ *  manifest has not given out, and take the manifest for an older copy. May be called before
+ *  kvi_manifest_resume(). Fails like kvi_manifest_append(). */
 int kvi_manifest_reserve(kvi_manifest *m, uint64_t next_file) KVI_NODISCARD;
 
-/** Replaces the time note, with one sync. May be called before kvi_manifest_resume(). A cleanly
- *  closed manifest still counts as cleanly closed afterwards. After a failure the manifest stays
- *  usable, because no edit depends on this sync. */
+/** Replaces the store's time that is saved in the manifest, with one sync. May be called before
+ *  kvi_manifest_resume(). A cleanly closed manifest still counts as cleanly closed afterwards.
+ *  After a failure the manifest stays usable, because no edit depends on this sync. */
 int kvi_manifest_put_time(kvi_manifest *m, const kvi_time_note *time) KVI_NODISCARD;
 
-/** Records a clean close, so that the next session need not sync the manifest. closed: the notes
- *  for that session. */
+/** Records a clean close, so that the next session need not sync the manifest. `closed` is the
+ *  state that is saved for the next session. */
 void kvi_manifest_finish(kvi_manifest *m, const kvi_manifest_closed *closed);
-/** Returns whether the manifest already records a clean close with exactly these notes, which means
- *  that the session has changed nothing. */
+/** Returns whether the manifest already records a clean close with exactly the values in `closed`,
+ *  which means that the session has changed nothing. */
 bool kvi_manifest_is_finished(const kvi_manifest *m, const kvi_manifest_closed *closed);
 /** Records the manifest's change time again, so that the next session finds no existing file newer
  *  than the manifest. A failure only costs the next session some syncs. */

@@ -19,8 +19,9 @@
  *  10 TABLE_FORMAT  u64, absent if it is 1: the format of new tables. No table has a higher one. By
  *                 this field, a release that cannot read the tables refuses the store at the open.
  *
- * An unknown id is KV_EFORMAT, because part of a manifest is useless. A record's count is the
- * number of its fields. Fields 1 to 4, 9 and 10 appear at most once in a record.
+ * An unknown id is KV_EFORMAT, because a manifest that is only partly understood is useless. A
+ * record's count is the number of its fields. Fields 1 to 4, 9 and 10 appear at most once in a
+ * record.
  *
  * The first record of a manifest is the whole state, and the only one with STORE, COPY and
  * TABLE_FORMAT. Each further record is one edit. Removes take effect before adds, whatever their
@@ -39,7 +40,7 @@
 
 #include "system/base/base.h"
 
-/* Limits of the tree. A manifest that exceeds one is corrupt. */
+/* Limits of the LSM tree. A manifest that exceeds one is corrupt. */
 #define KVI_LSM_KEY_MAX 65600u /* a user's key with its prefix */
 #define KVI_LSM_LEVELS  KV_LEVELS
 
@@ -56,7 +57,7 @@ enum {
     KVI_CURRENT_AT_NUMBER = 24,
     KVI_CURRENT_AT_ZERO = 32,
     KVI_CURRENT_AT_CHECKSUM = 40,
-    KVI_CURRENT_AT_KEYRING = 40 /* format 2 */
+    KVI_CURRENT_AT_KEYRING = 40 /* only in format 2 */
 };
 
 enum kvi_manifest_field {

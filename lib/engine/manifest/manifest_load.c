@@ -15,14 +15,15 @@
 
 typedef struct loader {
     const kvi_mem *mem;
-    kvi_manifest *keep; /* takes over the open file after the load; NULL: close it */
+    /* The manifest that takes over the open file after the load; NULL: the file is closed. */
+    kvi_manifest *keep;
     uint64_t salt;
-    bool salvage;     /* the state before the first damaged record is enough */
-    bool cut;         /* there was a damaged record */
+    bool salvage; /* on damage, do not fail, but load the state before the first damaged record */
+    bool cut;     /* there was a damaged record */
     kvi_buf *removed; /* receives the numbers of removed tables, or NULL */
     kvi_file_name name;
     bool has_first;
-    kvi_manifest_state state; /* version is set at the end */
+    kvi_manifest_state state; /* state.version is set only when loading ends */
     kvi_version_builder builder;
 } loader;
 
@@ -85,12 +86,12 @@ static void keep(const loader *l, kvi_os_file *file, const kvi_journal_reader *r
     for (uint32_t i = 0; reader->cipher.crypt && i < l->builder.count; i++)
         l->keep->names_old_table |=
             kvi_crypt_is_old(reader->cipher.crypt, l->builder.entries[i].number);
-    /* Space after the last record does not count as allocated, even if the file is longer: a power
-     * failure may lose the zeros that were written ahead, but keep the size. */
+    /* Space after the last record does not count as preallocated, even if the file is longer. A
+     * power failure may lose the zeros that preallocated it, but keep the file's size. */
     l->keep->end = l->keep->prepared = reader->at;
 }
 
-/* Reads the notes of a manifest that was read to its end. */
+/* Reads the notes in a manifest's header, after all of its records were read. */
 static int load_notes(loader *l, kvi_journal_reader *reader)
 {
     kvi_manifest_closed *closed = &l->state.closed;
@@ -152,7 +153,8 @@ static int load_records(loader *l, kvi_os_file *file, uint64_t manifest_no)
         if (!err && full_end == 0)
             full_end = reader.at;
     } while (!err);
-    if (err == KV_ENOTFOUND && !l->has_first) /* CURRENT never names an incomplete manifest */
+    /* This is corruption, because CURRENT never names an incomplete manifest. */
+    if (err == KV_ENOTFOUND && !l->has_first)
         err = kvi_error_set(KV_ECORRUPT, "%s: its first record is missing or damaged", l->name);
     if (err == KV_ENOTFOUND)
         err = load_notes(l, &reader);
@@ -272,7 +274,7 @@ int kvi_manifest_open(kvi_manifest *m, kvi_crypt *crypt, uint64_t salt,
     KVI_ASSERT(!m->journal.file);
     err = load(&l, m->dir, on_obsolete, user, out);
     if (err)
-        kvi_manifest_close(m); /* it may have the file open already */
+        kvi_manifest_close(m); /* m may already have the manifest file open */
     return err;
 }
 

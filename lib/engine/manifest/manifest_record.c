@@ -13,7 +13,7 @@
 
 /* --- encoding ----------------------------------------------------------------------------- */
 
-#define RECORD_REST 128u /* bytes for the numbers of a record, and for its padding */
+#define RECORD_REST 128u /* bytes reserved for a record's numeric fields and its padding */
 
 typedef struct encoder {
     kvi_buf *out;
@@ -21,7 +21,8 @@ typedef struct encoder {
     uint32_t count;
 } encoder;
 
-/* Begins a field with at most max_len bytes after its id. *p: where they go. */
+/* Begins a field with at most max_len bytes after its id. Sets *p to where the caller writes these
+ * bytes. */
 static int begin_field(encoder *w, enum kvi_manifest_field id, size_t max_len, uint8_t **p)
 {
     int err;
@@ -204,7 +205,7 @@ static uint64_t tables_max_len(const kvi_version *v)
 }
 
 /* Uses the memory of the range tombstones as an upper bound of their encoded size. Visiting them
- * would be too slow: a snapshot can keep any number, and this runs at each edit. */
+ * would be too slow: a snapshot can keep any number of them, and this runs at each edit. */
 uint64_t kvi_manifest_state_max_len(const kvi_version *v)
 {
     return KVI_JOURNAL_HEADER_LEN + KVI_JOURNAL_RECORD_HEADER + RECORD_REST + tables_max_len(v) +
@@ -286,7 +287,8 @@ static int get_store(decoder *r)
 
 static int get_table_format(decoder *r)
 {
-    uint64_t format = r->out->store.columns; /* not 0 makes get_number() refuse a duplicate */
+    /* Nonzero if this field was read before; get_number() then refuses the duplicate. */
+    uint64_t format = r->out->store.columns;
     int err = get_number(r, UINT64_MAX, &format);
 
     if (!err && format != KVI_SST_FORMAT)

@@ -28,8 +28,8 @@ typedef struct kvi_manifest_record {
 } kvi_manifest_record;
 
 /** Decodes a payload of count fields. The file objects of added tables get the callback on_obsolete
- *  and its argument `user`. Returns KV_ECORRUPT, KV_EFORMAT or KV_ENOMEM. Checks each table by
- *  itself; whether the edit fits a version is checked when it is applied. */
+ *  and its argument `user`. Returns KV_ECORRUPT, KV_EFORMAT or KV_ENOMEM. Checks each table only in
+ *  isolation. Whether the edit fits a version is checked when it is applied. */
 int kvi_manifest_decode(const kvi_mem *mem, kvi_slice payload, uint32_t count,
                         kvi_version_obsolete_fn *on_obsolete, void *user, kvi_manifest_record *out)
     KVI_NODISCARD;

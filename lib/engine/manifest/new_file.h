@@ -15,14 +15,15 @@
 
 #include "engine/manifest/file_names.h"
 
-/** One of the functions of file_names.h that make a name of a number. */
+/** One of the functions of file_names.h that build a file name from a file number. */
 typedef void kvi_file_name_fn(kvi_file_name out, uint64_t number);
 
-/** Takes numbers from *next until it has one whose name is free in dir, and returns that. Keeps
- *  this thread's error detail. */
+/** Takes file numbers from *next, and returns the first one whose file name does not exist in dir.
+ *  Keeps this thread's error detail. */
 uint64_t kvi_new_file_number(kvi_os_dir *dir, _Atomic uint64_t *next, kvi_file_name_fn *name_of);
 
-/** Creates the file with this number under its temporary name. Replaces one that a crash left. */
+/** Creates the file with this number under its temporary name. Replaces a file of that name that a
+ *  crash has left. */
 int kvi_new_file_create(kvi_os_dir *dir, uint64_t number, kvi_os_file **out) KVI_NODISCARD;
 
 /** Renames a file whose contents nothing needs yet. Does not sync the directory. KV_EEXIST: the

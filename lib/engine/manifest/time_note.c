@@ -1,5 +1,6 @@
 /*
- * The time note; see the header for the format.
+ * Encodes and decodes the store's time as it is saved in the manifest; see the header for the
+ * format.
  */
 #include "engine/manifest/time_note.h"
 

@@ -61,7 +61,8 @@ kvi_version_file *kvi_version_file_new(const kvi_mem *mem, const kvi_version_fil
     f->deletes = info->deletes;
     f->delete_seq_min = info->seq_min;
     f->value_seq_max = info->seq_max;
-    /* Only ingested entries share a sequence number (lsm/background/ingest.h). */
+    /* A table with more entries than sequence numbers was ingested, so all its keys are new
+     * (lsm/background/ingest.h). */
     f->new_keys = info->entries > info->seq_max - info->seq_min + 1 ? info->entries : 0;
     f->seq_min = info->seq_min;
     f->seq_max = info->seq_max;

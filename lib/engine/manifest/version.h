@@ -26,9 +26,10 @@
 
 #define KVI_VERSION_FILES_MAX        1000000u          /* limit of a store's tables */
 #define KVI_VERSION_FILE_NO_MAX      (UINT64_MAX >> 8) /* limit of file numbers */
-/* Limit of a table's size: no sum over a store overflows. */
+/* Limit of a table's size, so that the sum of all table sizes cannot overflow. */
 #define KVI_VERSION_FILE_BYTES_MAX   (UINT64_C(1) << 42)
-/* Limit of a table's entries: no sum over a store overflows. */
+/* The most entries in a table. With this limit, a sum over all tables of a store cannot
+ * overflow. */
 #define KVI_VERSION_FILE_ENTRIES_MAX (UINT64_C(1) << 42)
 
 #define KVI_VERSION_FILE_POINTS 64u
@@ -39,9 +40,11 @@
 
 /** The part of a table that range tombstones hide (lsm/background/range_estimate.h). */
 typedef struct kvi_version_hidden {
-    uint64_t seq;        /* sequence of the newest range tombstone that is included */
-    uint64_t tombstones; /* number of included range tombstones that overlap the table */
-    uint64_t points;     /* one bit per hidden part, of KVI_VERSION_FILE_POINTS equal parts */
+    uint64_t seq;        /* sequence of the newest range tombstone that this estimate includes */
+    uint64_t tombstones; /* number of range tombstones in this estimate that overlap the table */
+    /* One bit for each of the table's KVI_VERSION_FILE_POINTS equal parts; set if the part is
+     * hidden. */
+    uint64_t points;
 } kvi_version_hidden;
 
 typedef struct kvi_version_file kvi_version_file;
@@ -56,8 +59,8 @@ struct kvi_version_file {
     _Atomic uint32_t refs;
     uint64_t number, size, entries, deletes, seq_min, seq_max;
     kvi_slice smallest, largest; /* keys, in the same allocation */
-    /* The table has no entry that is hidden by a range tombstone up to this sequence. It is 0 after
-     * a restart. Once the table is in a version, only the compaction task uses this field. */
+    /* No range tombstone with a sequence up to this one hides an entry of the table. The field is 0
+     * after a restart. Once the table is in a version, only the compaction task uses this field. */
     uint64_t cleared_seq;
     /* The part of the table that range tombstones newer than cleared_seq hide. Only the compaction
      * task uses this field. */
@@ -69,28 +72,33 @@ struct kvi_version_file {
     /* Inputs of the compaction policy (lsm/policy/policy.h). new_keys counts the entries that are
      * known to replace no older ones. read_cost_before is the session's read cost when the table
      * was made. Fixed before the table is in a version. Not recorded in the manifest: 0 after a
-     * restart, except for the new keys of ingested tables. */
+     * restart, except for new_keys of ingested tables. */
     uint64_t new_keys, read_cost_before;
-    /* Approximate uncompressed size, for lsm/throttle.h. After a restart it equals `size`. */
+    /* Approximate uncompressed size, used for write throttling (lsm/throttle.h). After a restart it
+     * equals `size`. */
     uint64_t plain_size;
-    /* The next file number when a requested compaction last found no garbage in the table, or 0.
-     * Only the compaction task uses this field. */
+    /* When a compaction's check last found that this table needs no rewrite, expressed as the
+     * store's next file number at that time; 0: never. Only the compaction task uses this field. */
     uint64_t checked;
-    /* How often the table's data was split into smaller tables since its last merge, or since the
-     * store was opened (policy/table_size.h). */
+    /* How often the table's data was split into smaller tables. The count restarts at each merge,
+     * and when the store is opened (policy/table_size.h). */
     uint8_t splits;
-    bool has_compression; /* known to use this session's compression; for the compaction task */
-    bool loose;           /* compressed less, so that it decodes faster; for the compaction task */
-    /* The time stale_ms had already passed when the table was created. Only the compaction task
-     * uses this field. */
+    /* The table is known to use this session's compression; only the compaction task uses this. */
+    bool has_compression;
+    bool loose; /* the table is compressed less, to decode faster; only for the compaction task */
+    /* True if the time stale_ms had already passed when the table was created. Only the compaction
+     * task uses this field. */
     bool stale_at_once;
     /* Stored bytes of the slow-to-decode blocks that this session's readers have decompressed: see
      * kvi_sst_table_count_decoding(). */
     _Atomic uint64_t decoded;
     _Atomic(struct kvi_lsm_table *) table; /* the open table, or NULL; see lsm/tables/tables.h */
-    uint8_t level;           /* its latest level; protected by the lock of lsm/tables/tables.h */
-    _Atomic bool doomed;     /* removed by an edit in force: its file is to be deleted */
-    _Atomic bool kept;       /* if doomed: its file is kept for inspection instead (lsm/damage.h) */
+    /* The level that the table was last placed in; protected by the lock of lsm/tables/tables.h. */
+    uint8_t level;
+    _Atomic bool doomed; /* an installed edit has removed the table, so its file is to be deleted */
+    /* if `doomed` is set: the file is kept for inspection instead of being deleted
+     * (lsm/damage.h). */
+    _Atomic bool kept;
     _Atomic bool incomplete; /* partly unreadable, so no compaction uses it (lsm/damage.h) */
     /* stale_ms is when enough of the table has expired to justify a rewrite, and dead_ms when all
      * of it has (sstable/expiry.h). 0: not known yet. */
@@ -138,12 +146,13 @@ typedef struct kvi_version {
         uint32_t count;
         uint64_t bytes;
     } level[KVI_LSM_LEVELS];
-    kvi_range_tombstones *ranges; /* referenced; NULL: none */
+    kvi_range_tombstones *ranges; /* holds a reference; NULL: no range tombstones */
     uint64_t edits;               /* number of edits that were applied in this session */
 } kvi_version;
 
 /** One change of a version. Removes come before adds, so a file moves to another level by a remove
- *  and an add of its number. The edit owns a reference to each added file until it ends. */
+ *  and an add of its number. The edit owns a reference to each added file until the edit is
+ *  freed. */
 typedef struct kvi_version_edit {
     struct kvi_version_edit_add {
         uint32_t level;

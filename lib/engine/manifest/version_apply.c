@@ -136,7 +136,8 @@ static bool is_removed(const edit_index *x, uint32_t level, uint64_t number)
     return found && (*found)->level == level;
 }
 
-/* Indexes an edit. On success the caller frees x->memory. */
+/* Builds a lookup index of the tables that a version edit adds and removes. On success the caller
+ * frees x->memory. */
 static int index_edit(edit_index *x, const kvi_mem *mem, const kvi_version_edit *e)
 {
     size_t adds = e->add_count, removes = e->remove_count;
@@ -220,7 +221,7 @@ static int apply_levels(const kvi_version *base, const edit_index *x, kvi_versio
     return KV_OK;
 }
 
-/* Most edits leave the range tombstones unchanged. */
+/* Applies the edit to the range tombstones. Most edits leave them unchanged. */
 static int apply_ranges(const kvi_version *base, const kvi_version_edit *e,
                         kvi_range_tombstones **out)
 {

@@ -22,10 +22,12 @@ typedef struct kvi_version_builder {
         uint64_t number;
         kvi_version_file *file; /* NULL: an edit has removed the table */
         uint32_t level;
-    } * entries; /* in the order in which their numbers first appeared */
+    } * entries; /* in the order in which their file numbers first appeared in an edit */
     uint32_t count, cap;
-    uint32_t live;   /* entries with a file */
-    uint32_t *slots; /* index into entries + 1; 0: free. There are 2 * cap slots, a power of two */
+    uint32_t live; /* entries with a file */
+    /* Hash table; a slot has 1 + an index into `entries`, or 0 if it is free. There are 2 * cap
+     * slots, a power of two. */
+    uint32_t *slots;
     kvi_range_tombstone_edit ranges; /* the changes of all edits, in order */
 } kvi_version_builder;
 
@@ -36,8 +38,8 @@ void kvi_version_builder_deinit(kvi_version_builder *b);
  *  does, or makes too many tables. After a failure, only deinit is allowed. */
 int kvi_version_builder_apply(kvi_version_builder *b, const kvi_version_edit *e) KVI_NODISCARD;
 
-/** Creates a version from the result, with one reference. Returns KV_ECORRUPT if a level is not
- *  disjoint, and the errors of kvi_range_tombstones_change(). */
+/** Creates a version from the builder's state, with one reference. Returns KV_ECORRUPT if tables of
+ *  a level overlap, and the errors of kvi_range_tombstones_change(). */
 int kvi_version_builder_finish(const kvi_version_builder *b, kvi_version **out) KVI_NODISCARD;
 
 #endif

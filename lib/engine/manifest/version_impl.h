@@ -17,8 +17,8 @@ kvi_version *kvi_version_alloc(const kvi_mem *mem, const uint32_t cap[KVI_LSM_LE
 int kvi_version_file_order(uint32_t level, const kvi_version_file *a, const kvi_version_file *b);
 void kvi_version_files_sort(kvi_version_file **files, uint32_t count, uint32_t level);
 
-/** Checks that the sorted levels are disjoint, computes their sizes, then references every file.
- *  Returns KV_ECORRUPT and KV_ENOSPC like kvi_version_apply(). */
+/** Checks that the sorted levels are disjoint, computes their sizes, then takes a reference to
+ *  every file. Returns KV_ECORRUPT and KV_ENOSPC like kvi_version_apply(). */
 int kvi_version_seal(kvi_version *v) KVI_NODISCARD;
 
 #endif

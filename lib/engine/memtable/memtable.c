@@ -185,7 +185,7 @@ static size_t expiry_len(uint64_t tag)
     return kvi_tag_kind(tag) == KVI_KIND_PUT_EXPIRING ? KVI_EXPIRES_LEN : 0;
 }
 
-/* Writes an entry, except its links. */
+/* Writes an entry into its skip list node, except for the node's links. */
 static void write_entry(kvi_memtable *m, uint32_t at, const kvi_memtable_addition *e,
                         const kvi_memtable_insertion *where)
 {
@@ -233,7 +233,8 @@ void kvi_memtable_add_many(kvi_memtable *m, const kvi_memtable_addition *entries
         KVI_ASSERT(e->key.len > 0 && kvi_kind_known(kvi_tag_kind(e->tag)));
         all[i].at = (uint32_t)(bytes + kvi_memtable_links_len(height));
         bytes += entry_len(height, e->key.len, expiry_len(e->tag) + e->value.len);
-        /* Links of any height leave the key aligned, so the padding is the same. */
+        /* The slack is only the unused links. The padding does not depend on the height, because
+         * the key is aligned after any number of links. */
         slack += kvi_memtable_links_len(KVI_MEMTABLE_HEIGHT_MAX) - kvi_memtable_links_len(height);
         all[i].key = e->key;
         all[i].tag = e->tag;
@@ -276,7 +277,8 @@ void kvi_memtable_batch_add(kvi_memtable_batch *b, kvi_memtable *m,
     *e = *entry;
     if (b->count == KVI_MEMTABLE_ADDITIONS_MAX ||
         e->key.len + e->value.len > sizeof b->bytes - b->used) {
-        kvi_memtable_batch_end(b, m); /* the last entry needs no copy */
+        /* The batch is inserted now, so its last entry needs no copy. */
+        kvi_memtable_batch_end(b, m);
         return;
     }
     e->key = keep(b, e->key);
@@ -295,7 +297,7 @@ void kvi_memtable_batch_end(kvi_memtable_batch *b, kvi_memtable *m)
 
 /* Each level of the skip list is a random sample of the entries, with half as many as the level
  * below. The highest level that has enough entries in the range is used. */
-#define ENOUGH 512u /* the standard error of the count is then below 5 % */
+#define ENOUGH 512u /* with this many sampled entries, the standard error is below 5 % */
 
 static bool is_below(const kvi_memtable *m, uint32_t at, kvi_slice key)
 {

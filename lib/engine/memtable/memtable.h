@@ -64,21 +64,21 @@ typedef struct kvi_memtable_addition {
 
 #define KVI_MEMTABLE_ADDITIONS_MAX 16u
 
-/** Adds up to KVI_MEMTABLE_ADDITIONS_MAX entries. That is faster than one by one, because their
- *  searches wait for memory at the same time. Any thread. */
+/** Adds up to KVI_MEMTABLE_ADDITIONS_MAX entries. That is faster than one by one, because the cache
+ *  misses of their searches overlap. Any thread. */
 void kvi_memtable_add_many(kvi_memtable *m, const kvi_memtable_addition *entries, unsigned count);
 
-/** Collects entries whose bytes do not outlive a call, for kvi_memtable_add_many(). Zeroed, it is
- *  empty. One thread at a time. */
+/** Collects entries for kvi_memtable_add_many(), and copies their bytes, which are only valid
+ *  briefly. A zeroed batch is empty. One thread at a time. */
 typedef struct kvi_memtable_batch {
     kvi_memtable_addition entries[KVI_MEMTABLE_ADDITIONS_MAX];
     unsigned count;
-    uint8_t bytes[4096]; /* copies of their keys and values */
+    uint8_t bytes[4096]; /* copies of the keys and values of `entries` */
     size_t used;
 } kvi_memtable_batch;
 
-/** Adds an entry to m, now or with kvi_memtable_batch_end(). The caller has claimed its
- *  space. */
+/** Adds an entry to m, either now or in kvi_memtable_batch_end(). The caller has reserved the
+ *  entry's space in m. */
 void kvi_memtable_batch_add(kvi_memtable_batch *b, kvi_memtable *m,
                             const kvi_memtable_addition *entry);
 
@@ -86,7 +86,8 @@ void kvi_memtable_batch_add(kvi_memtable_batch *b, kvi_memtable *m,
  *  the batch is used for another memtable. */
 void kvi_memtable_batch_end(kvi_memtable_batch *b, kvi_memtable *m);
 
-/** Return the bytes claimed, and the number of entries, so far. */
+/** These two functions return the bytes that writers have claimed so far, and the number of
+ *  entries. */
 size_t kvi_memtable_claimed(const kvi_memtable *m);
 uint64_t kvi_memtable_count(const kvi_memtable *m);
 
@@ -109,7 +110,7 @@ bool kvi_memtable_get(const kvi_memtable *m, kvi_slice key, uint64_t hash, uint6
 kvi_range_tombstones *kvi_memtable_ranges(const kvi_memtable *m);
 
 /** Replaces the set of range tombstones, taking over the reference to next. Returns the old set
- *  with its reference. One thread at a time. */
+ *  with its reference. Only one thread at a time may call this. */
 kvi_range_tombstones *kvi_memtable_set_ranges(kvi_memtable *m, kvi_range_tombstones *next);
 
 typedef void kvi_memtable_sample_fn(void *user, uint64_t tag, size_t bytes, uint64_t weight);

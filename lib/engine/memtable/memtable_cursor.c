@@ -1,7 +1,7 @@
 /*
- * A cursor over a memtable: an offset that moves along the lowest level. It may or may not return
- * entries that are added after it was opened, and returns all that existed before. Moving back
- * searches from the top, because links lead forward only.
+ * A cursor over a memtable: an offset that moves along the lowest level of the skip list. It may or
+ * may not return entries that are added after it was opened, and returns all that existed before.
+ * Moving back searches from the top, because links lead forward only.
  */
 #include "engine/memtable/memtable_node.h"
 #include "system/base/check.h"
@@ -9,7 +9,7 @@
 
 typedef struct memtable_cursor {
     kvi_cursor c;
-    kvi_memtable *m; /* referenced */
+    kvi_memtable *m; /* holds a reference */
     const kvi_mem *mem;
     uint32_t at; /* 0: not on an entry */
 } memtable_cursor;

@@ -31,7 +31,8 @@
 #define CHAIN_LEN_BITS 4
 #define MARKS          28u
 
-/* Number of newer versions of a key that a get skips before it searches the list. */
+/* Number of newer versions of a key that a get skips one by one, before it searches the skip list
+ * instead. */
 #define VERSIONS_PASSED_MAX 8
 
 size_t kvi_memtable_index_buckets(size_t capacity)
@@ -82,7 +83,7 @@ static inline bool has_key(const kvi_memtable_node *n, kvi_slice key)
     return kvi_get_u64(n->bytes) == kvi_get_u64(bytes);
 }
 
-/* Returns the chain's entry of key, or 0. */
+/* Searches the hash chain of the bucket `word`. Returns the entry of key, or 0. */
 static inline uint32_t find_in_chain(const kvi_memtable *m, uint64_t word, kvi_slice key,
                                      uint64_t hash)
 {
@@ -121,7 +122,8 @@ static void raise_newest(kvi_memtable *m, uint32_t first, uint32_t at, uint64_t 
             break;
 }
 
-/* Returns the bucket with one more key at the front of its chain, or marked as full. */
+/* Returns the new value of the hash bucket `word`: either with one more key at the front of its
+ * chain, or marked as full. */
 static uint64_t with_key(uint64_t word, uint32_t at, uint64_t hash)
 {
     uint64_t low = (uint32_t)word;
@@ -131,8 +133,8 @@ static uint64_t with_key(uint64_t word, uint32_t at, uint64_t hash)
     return (uint64_t)at << 32 | ((low + 1) | mark_of(hash));
 }
 
-/* Adds the key with its entry. If another entry of the key was added meanwhile, returns that one;
- * otherwise 0. */
+/* Adds the key to the hash index, with its entry `at`. If another entry of the key was added
+ * meanwhile, returns that entry. Otherwise returns 0. */
 KVI_NOINLINE static uint32_t add_key(kvi_memtable *m, uint32_t at, kvi_slice key, uint64_t hash)
 {
     kvi_memtable_bucket *bucket = kvi_memtable_index_bucket(m, hash);
@@ -169,7 +171,8 @@ static uint32_t search(const kvi_memtable *m, kvi_slice key, uint64_t max_tag)
     return at && kvi_slice_eq(kvi_memtable_node_key(kvi_memtable_node_at(m, at)), key) ? at : 0;
 }
 
-/* Returns the first entry of key from `at` on with tag <= max_tag, or 0. */
+/* Starting at the entry `at`, returns the first entry of `key` whose tag is at most max_tag; 0:
+ * there is none. */
 static uint32_t pass_newer(const kvi_memtable *m, uint32_t at, kvi_slice key, uint64_t max_tag)
 {
     for (unsigned passed = 0; kvi_memtable_node_tag(kvi_memtable_node_at(m, at)) > max_tag;
@@ -228,7 +231,7 @@ KVI_NOINLINE static bool get_long(const kvi_memtable *m, kvi_slice key, uint64_t
 bool kvi_memtable_get(const kvi_memtable *m, kvi_slice key, uint64_t hash, uint64_t max_tag,
                       uint64_t *tag, kvi_slice *value)
 {
-    if (kvi_memtable_list_is_empty(m)) /* saves the cache miss of the bucket */
+    if (kvi_memtable_list_is_empty(m)) /* avoids a CPU cache miss on the hash bucket */
         return false;
     if (KVI_UNLIKELY(key.len > KVI_BYTES_SHORT))
         return get_long(m, key, hash, max_tag, tag, value);

@@ -15,8 +15,8 @@
 
 #define WORD sizeof(uint64_t)
 
-/* Limit of the entries that resume_splice() steps over. If more were added since the key's last
- * write, a search from the head is shorter. */
+/* The most skiplist entries that resume_splice() steps over. If more were added since the key's
+ * last write, a search from the head of the list is shorter. */
 #define RESUME_PASSED_MAX 16u
 
 /* A position in the order of entries. */
@@ -36,8 +36,8 @@ KVI_NOINLINE static bool is_before_in_full(const kvi_memtable_node *n, const pla
     return kvi_entry_cmp(kvi_memtable_node_key(n), kvi_memtable_node_tag(n), p->key, p->tag) < 0;
 }
 
-/* A search compares about 25 entries, so short keys are compared inline, word by word. The first
- * word can be read from any entry, because the tag follows the key. */
+/* A search compares about 25 entries, so short keys are compared inline, word by word. Reading a
+ * whole first word is safe even for a shorter key, because the tag follows the key. */
 static inline bool is_before(const kvi_memtable_node *n, const place *p)
 {
     const uint8_t *a = n->bytes, *b = p->key.data;
@@ -48,7 +48,7 @@ static inline bool is_before(const kvi_memtable_node *n, const place *p)
         return head < p->head;
     len = kvi_min_size(len, p->key.len);
     if (KVI_LIKELY(len >= WORD && len <= KVI_BYTES_SHORT)) {
-        size_t last = len - WORD; /* this word may overlap the one before */
+        size_t last = len - WORD; /* offset of the last word, which may overlap the previous word */
 
         for (size_t at = WORD; at < last; at += WORD)
             if (memcmp(a + at, b + at, WORD) != 0)
@@ -69,7 +69,7 @@ static inline uint32_t follow(const kvi_memtable_link *end, unsigned level)
 }
 
 /* Prefetches the lowest link of an entry and the beginning of its key. `at` may be 0, because the
- * index lies before the block. */
+ * address before the block is still valid: the hash index lies there. */
 static inline void prefetch(const uint8_t *block, uint32_t at)
 {
     KVI_PREFETCH(block + at - sizeof(kvi_memtable_link));
@@ -201,19 +201,20 @@ static bool resume_splice(const kvi_memtable *m, kvi_memtable_insertion *e)
     return kvi_shortcut(m->shortcuts, KVI_SHORTCUT_RESUME_SEARCH);
 }
 
-/* A search for a new entry's neighbours (its splice). The search pauses before each entry that it
- * has to read. */
+/* A search for a new entry's neighbours (its splice). Before it reads an entry, the search
+ * prefetches that entry and pauses. */
 typedef struct search {
     place place;
     kvi_memtable_splice *splice;
     const kvi_memtable_link *link; /* the link of entry `at` on `level` */
     size_t level;
-    uint32_t at, stop; /* the last entry known to be before `place`, and one known not to be */
-    uint32_t ahead;    /* the entry after `at`, which is being prefetched */
+    /* `at`: the last entry known to sort before `place`; `stop`: an entry known not to. */
+    uint32_t at, stop;
+    uint32_t ahead; /* the entry after `at`, which is being prefetched */
 } search;
 
-/* Goes on to the next entry that has to be compared, and prefetches it. Returns false if the splice
- * is complete. */
+/* Advances a skip list search to the next entry to compare, and prefetches that entry. Returns
+ * false once the insertion point (splice) is known at all levels. */
 static inline bool search_on(const uint8_t *block, search *s, const kvi_memtable_link *link,
                              uint32_t stop)
 {
@@ -236,8 +237,8 @@ static inline bool search_on(const uint8_t *block, search *s, const kvi_memtable
     return true;
 }
 
-/* Interleaves the searches for the splices of several entries, so that their cache misses
- * overlap. */
+/* Interleaves the searches for the skip list positions (splices) of several entries, so that their
+ * cache misses overlap. */
 static void search_together(const kvi_memtable *m, kvi_memtable_insertion **entries, unsigned count)
 {
     search all[KVI_MEMTABLE_ADDITIONS_MAX], *end = all;
@@ -312,7 +313,8 @@ void kvi_memtable_list_find_splices(const kvi_memtable *m, kvi_memtable_insertio
         search_together(m, rest, left);
 }
 
-/* Moves the splice of a level past the entries that were inserted since it was found. */
+/* Advances the new entry's insertion point in one skip list level, past the entries that were
+ * inserted since that point was found. */
 KVI_NOINLINE static void catch_up(const kvi_memtable *m, kvi_memtable_insertion *e, unsigned level)
 {
     const place p = place_of(e->key, e->tag);

@@ -13,8 +13,8 @@
  * 3. A link only ever changes to an entry that is earlier in the order than its previous target.
  * 4. For each key, the index leads to the entry that was added first. That entry leads to the key's
  *    newest entry.
- * 5. An entry that overwrites a key in the index keeps two of its predecessors in the list. The
- *    search for the key's next entry begins there, because no entry is ever removed.
+ * 5. An entry that overwrites a key in the index stores links to two of its predecessors in the
+ *    skip list. The search for the key's next entry begins there, because no entry is ever removed.
  */
 #ifndef KVI_MEMTABLE_MEMTABLE_NODE_H
 #define KVI_MEMTABLE_MEMTABLE_NODE_H
@@ -32,21 +32,23 @@
 
 typedef _Atomic uint32_t kvi_memtable_link; /* offset of an entry; 0: none */
 
-/** The level of kvi_memtable_node.start_high. One entry in 16 is higher than this level. The
- *  insertion of such an entry must search from the head. */
+/** The skip list level that kvi_memtable_node.start_high refers to. One entry in 16 is taller than
+ *  this level. To insert such an entry, the search must begin at the list's head. */
 #define KVI_MEMTABLE_START_LEVEL 3u
 
 typedef struct kvi_memtable_node {
     union {
-        struct { /* for the index; only in the first entry that was added for a key */
+        /* Links of the memtable's hash index; only in the first entry that was added for a key. */
+        struct {
             kvi_memtable_link newest; /* the entry of this key with the highest tag */
             kvi_memtable_link chain;  /* the next key in the bucket */
         };
-        /* In a key's later entries: where the search for its next overwrite starts. Not set if
-         * start_low is the entry itself. */
+        /* Used in every entry of a key but the first: where the skip list search starts when the
+         * key is next overwritten. If start_low points to the entry itself, no start is saved. */
         struct {
-            kvi_memtable_link start_low;  /* an earlier entry, or the head */
-            kvi_memtable_link start_high; /* an earlier entry on KVI_MEMTABLE_START_LEVEL */
+            kvi_memtable_link start_low; /* an earlier entry, or the head */
+            /* A preceding entry on level KVI_MEMTABLE_START_LEVEL of the skip list. */
+            kvi_memtable_link start_high;
         };
     };
     uint32_t key_len;
@@ -65,7 +67,8 @@ struct kvi_memtable {
     size_t capacity;
     size_t limit; /* limit of the claimed bytes: the capacity, or less */
     size_t charged;
-    _Atomic bool left;          /* flushed: the budget counts `charged` as lent to readers */
+    /* The memtable is flushed, so the budget counts `charged` as memory that only readers hold. */
+    _Atomic bool left;
     kvi_memtable_bucket *index; /* owned; the same allocation contains `block` */
     uint8_t *block;
     uint64_t index_mask;
@@ -77,7 +80,8 @@ struct kvi_memtable {
      * in one atomic step. */
     alignas(KVI_CACHE_LINE) _Atomic uint64_t usage;
     _Atomic uint64_t count;
-    /* For each level, an entry that was linked there recently; 0: the head. Only a hint. */
+    /* For each level, an entry that was recently linked at that level; 0: the head of the list.
+     * These are only hints for searches. */
     kvi_memtable_link recent[KVI_MEMTABLE_HEIGHT_MAX];
 };
 
@@ -107,7 +111,8 @@ static inline kvi_slice kvi_memtable_node_value(const kvi_memtable_node *n)
 
 /* --- the list: memtable_list.c ------------------------------------------------------------ */
 
-/** Returns the link of an entry on a level; entry 0 is the head. */
+/** Returns the skip list link of the entry at offset `at` on a level. Offset 0 means the list's
+ *  head. */
 static inline kvi_memtable_link *kvi_memtable_link_of(kvi_memtable *m, uint32_t at, unsigned level)
 {
     kvi_memtable_link *end =
@@ -138,7 +143,8 @@ static inline unsigned kvi_memtable_list_height(uint64_t tag)
     return 1 + kvi_trailing_zeros(bits);
 }
 
-/** Returns the size of the links, padded so that the key after links and header is aligned. */
+/** Returns the size of a skip list node's links. It is padded so that the key, which follows the
+ *  links and the header, is aligned. */
 static inline size_t kvi_memtable_links_len(unsigned height)
 {
     size_t bytes = height * sizeof(kvi_memtable_link) + sizeof(kvi_memtable_node);
@@ -146,8 +152,8 @@ static inline size_t kvi_memtable_links_len(unsigned height)
     return (size_t)kvi_align_up(bytes, KVI_MEMTABLE_NODE_ALIGN) - sizeof(kvi_memtable_node);
 }
 
-/** The neighbours of a new entry: on each level the last entry before it, and the one after
- *  that. */
+/** The neighbours of a new entry: on each level of the skiplist, the entry before it and the entry
+ *  after it. */
 typedef struct kvi_memtable_splice {
     uint32_t before[KVI_MEMTABLE_HEIGHT_MAX], after[KVI_MEMTABLE_HEIGHT_MAX];
 } kvi_memtable_splice;
@@ -155,13 +161,13 @@ typedef struct kvi_memtable_splice {
 void kvi_memtable_list_find_splice(const kvi_memtable *m, kvi_slice key, uint64_t tag,
                                    kvi_memtable_splice *out);
 
-/** An entry on its way into the list and the index. */
+/** An entry that is being inserted into the skip list and the hash index. */
 typedef struct kvi_memtable_insertion {
     kvi_slice key;
     uint64_t tag, hash;
     unsigned height;
-    uint32_t at;    /* its offset in the block */
-    uint32_t first; /* the index's entry of the key; 0: none was found */
+    uint32_t at;    /* the entry's offset in the memtable's block of memory */
+    uint32_t first; /* offset of the key's entry that the hash index points to; 0: none was found */
     /* The entry's neighbours, valid on the levels below `height`. If `first` is set,
      * before[KVI_MEMTABLE_START_LEVEL] is valid, too. */
     kvi_memtable_splice splice;
@@ -198,7 +204,7 @@ static inline kvi_memtable_bucket *kvi_memtable_index_bucket(const kvi_memtable 
 /** Looks up the key of each entry in the hash index, and sets the entry's `first`. */
 void kvi_memtable_index_find(const kvi_memtable *m, kvi_memtable_insertion *all, unsigned count);
 
-/** Adds an entry, which is in the list already, to the index. */
+/** Adds an entry, which is in the skip list already, to the memtable's hash index. */
 void kvi_memtable_index_add(kvi_memtable *m, uint32_t at, const kvi_memtable_insertion *e);
 
 #endif

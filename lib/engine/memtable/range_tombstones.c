@@ -144,9 +144,9 @@ static void make_edges(kvi_range_tombstones *s)
     s->edge_count = kept;
 }
 
-/* Stores one tombstone in the nodes that make up its range. at[node] is the index in seqs for the
- * node's next tombstone, and is advanced. If seqs is NULL, nothing is stored, so `at` only
- * counts. */
+/* Stores one tombstone in the tree nodes that together cover its range. at[node] is the index in
+ * seqs for the node's next tombstone, and is advanced. If seqs is NULL, nothing is stored, so `at`
+ * only counts. */
 static void put(const kvi_range_tombstones *s, const kvi_range_tombstone *t, uint32_t *at,
                 uint64_t *seqs)
 {
@@ -168,9 +168,9 @@ static void put(const kvi_range_tombstones *s, const kvi_range_tombstone *t, uin
     }
 }
 
-/* Builds the tree: counts the tombstones of each node, adds up the counts, and fills in the
- * sequences. Filling moves each element of `nodes` to the end of its node, which the memmove()
- * corrects. */
+/* Builds the segment tree: counts the tombstones of each node, adds up the counts, and fills in the
+ * sequences. Filling advances each start offset in `nodes` to its node's end offset. The memmove()
+ * restores the start offsets. */
 static int make_tree(kvi_range_tombstones *s)
 {
     uint32_t node_count = 2 * places(s), total = 0;
@@ -251,8 +251,9 @@ static int remove_by_seq(kvi_range_tombstone **list, uint64_t *seqs, uint32_t co
     return KV_OK;
 }
 
-/* Puts the tombstones of base from index first on, and the new ones, into list, and their sequences
- * into seqs. Then removes from list those that e removes. */
+/* Fills `list` with the tombstones of `base` from index `first` on, and with those that the edit e
+ * adds. Puts their sequences into `seqs`. Then removes from `list` the tombstones that e
+ * removes. */
 static int change_list(const kvi_range_tombstones *base, uint32_t first,
                        const kvi_range_tombstone_edit *e, kvi_range_tombstone **list,
                        uint64_t *seqs, uint32_t *left)
@@ -288,8 +289,8 @@ static int change_list(const kvi_range_tombstones *base, uint32_t first,
     return KV_OK;
 }
 
-/* Applies e to base. The runs in `kept`, the older part of base, are shared instead of built again,
- * so e must remove nothing from them. */
+/* Applies e to base. `kept` is the older part of base. The result shares those tombstones instead
+ * of rebuilding them, so e must remove none of them. */
 static int change_above(const kvi_mem *mem, const kvi_range_tombstones *base,
                         kvi_range_tombstones *kept, const kvi_range_tombstone_edit *e,
                         kvi_range_tombstones **out)
@@ -432,14 +433,16 @@ uint32_t kvi_range_tombstones_fragment(const kvi_range_tombstones *s, kvi_slice 
     return low;
 }
 
-/* Returns the leaf of a fragment, or 0 if no range contains it. */
+/* Returns the segment tree's leaf for the key fragment `place`, or 0 if no range tombstone covers
+ * the fragment. */
 static uint32_t leaf_of(const kvi_range_tombstones *s, uint32_t place)
 {
     KVI_ASSERT(place <= s->edge_count);
     return place == 0 || place == s->edge_count ? 0 : place - 1 + places(s);
 }
 
-/* Returns the index in seqs of the node's first tombstone above seq. */
+/* Among the tombstones of a tree node, finds the first with a sequence above seq, and returns its
+ * index in s->seqs. */
 static uint32_t first_above(const kvi_range_tombstones *s, uint32_t node, uint64_t seq)
 {
     uint32_t low = s->nodes[node], high = s->nodes[node + 1];

@@ -30,7 +30,7 @@
 #define KVI_RANGE_TOMBSTONES_MAX (UINT32_C(1) << 24)
 
 #define KVI_RANGE_RUN_RATIO 8u
-#define KVI_RANGE_RUNS_MAX  9u /* follows from the ratio and the limit of a set */
+#define KVI_RANGE_RUNS_MAX  9u /* follows from the ratio and KVI_RANGE_TOMBSTONES_MAX */
 
 #define KVI_RANGE_TOMBSTONE_NONE UINT64_MAX
 
@@ -39,7 +39,7 @@ typedef struct kvi_range_tombstone {
     _Atomic uint32_t refs;
     const kvi_mem *mem;
     uint64_t seq;
-    kvi_slice from, to; /* from < to; in the same allocation */
+    kvi_slice from, to; /* from < to; their bytes are allocated together with this struct */
 } kvi_range_tombstone;
 
 /** Creates a tombstone with copies of the keys. The caller gets one reference. KV_ENOMEM. */
@@ -53,13 +53,13 @@ void kvi_range_tombstone_unref(kvi_range_tombstone *t);
 struct kvi_range_tombstones;
 
 typedef struct kvi_range_tombstone_edit {
-    kvi_buf added;   /* kvi_range_tombstone * each, with a reference */
-    kvi_buf removed; /* uint64_t each: sequences */
+    kvi_buf added;   /* an array of kvi_range_tombstone pointers, each of which holds a reference */
+    kvi_buf removed; /* the sequence numbers (uint64_t) of the removed tombstones */
 } kvi_range_tombstone_edit;
 
 void kvi_range_tombstone_edit_init(kvi_range_tombstone_edit *e, const kvi_mem *mem);
 void kvi_range_tombstone_edit_deinit(kvi_range_tombstone_edit *e);
-/** Takes over the reference to t, even on failure. */
+/** Adds t to the edit. Takes over the caller's reference to t, even on failure. */
 int kvi_range_tombstone_edit_add(kvi_range_tombstone_edit *e, kvi_range_tombstone *t) KVI_NODISCARD;
 int kvi_range_tombstone_edit_remove(kvi_range_tombstone_edit *e, uint64_t seq) KVI_NODISCARD;
 /** Adds all tombstones of s. */
@@ -99,14 +99,16 @@ static inline uint64_t kvi_range_tombstone_edit_removed_at(const kvi_range_tombs
 
 /* --- sets --------------------------------------------------------------------------------- */
 
-/** The newest run of a set, which also stands for the whole set. */
+/** A set of range tombstones is a stack of sorted runs. This struct is one run, and the newest run
+ *  represents the whole set. */
 typedef struct kvi_range_tombstones {
     kvi_retired retired;
     _Atomic uint32_t refs;
     const kvi_mem *mem;
-    struct kvi_range_tombstones *older; /* referenced; the set of all older runs, or NULL */
-    uint32_t total;                     /* tombstones of this run and the older ones */
-    size_t bytes; /* memory of this run and the older ones, with their tombstones */
+    /* The set of all older runs, or NULL; this run holds a reference to it. */
+    struct kvi_range_tombstones *older;
+    uint32_t total; /* number of tombstones in this sorted run and all older runs */
+    size_t bytes;   /* memory of this run and the older ones, with their tombstones */
     uint32_t count, edge_count;
     kvi_range_tombstone **list; /* ascending by sequence */
     kvi_slice *edges;           /* bounds of all ranges: ascending, distinct */
@@ -126,7 +128,8 @@ int kvi_range_tombstones_change(const kvi_mem *mem, const kvi_range_tombstones *
 int kvi_range_tombstones_stack(const kvi_mem *mem, kvi_range_tombstones *base,
                                const kvi_range_tombstone_edit *e, kvi_range_tombstones **out)
     KVI_NODISCARD;
-/** Take and release a reference to a set. Here and below, s may be NULL, the empty set. */
+/** These two take and release a reference to a set. Here and below, s may be NULL, which stands for
+ *  the empty set. */
 void kvi_range_tombstones_ref(kvi_range_tombstones *s);
 void kvi_range_tombstones_unref(kvi_range_tombstones *s);
 /** Releases the caller's reference to a set that is already unlinked, once no reader of the current
@@ -165,10 +168,11 @@ bool kvi_range_tombstones_eq(const kvi_range_tombstones *a, const kvi_range_tomb
  *  below key. hint is a fragment of s to try first. */
 uint32_t kvi_range_tombstones_fragment(const kvi_range_tombstones *s, kvi_slice key, uint32_t hint);
 
-/** Returns the highest sequence up to seq of the tombstones that cover fragment `place`, or 0. */
+/** Among the range tombstones that cover the key fragment with index `place`, returns the highest
+ *  sequence that is at most seq. Returns 0 if there is none. */
 uint64_t kvi_range_tombstones_newest(const kvi_range_tombstones *s, uint32_t place, uint64_t seq);
 
-/** Returns the lowest sequence above seq of the tombstones that cover fragment `place`, or
+/** Among the tombstones that cover fragment `place`, returns the lowest sequence above seq, or
  *  KVI_RANGE_TOMBSTONE_NONE. */
 uint64_t kvi_range_tombstones_next(const kvi_range_tombstones *s, uint32_t place, uint64_t seq);
 

@@ -14,7 +14,7 @@
 #include "system/base/error.h"
 #include "system/base/hash.h"
 
-/* Offsets in a trailer. The checksum covers all bytes before it. */
+/* Offsets in a block's trailer. The checksum covers all bytes that precede the checksum field. */
 enum { TRAILER_COMPRESSION = 0, TRAILER_KIND = 1, TRAILER_ZERO = 2, TRAILER_RAW_LEN = 4 };
 #define TRAILER_CHECKSUM 8u
 
@@ -22,8 +22,8 @@ enum { TRAILER_COMPRESSION = 0, TRAILER_KIND = 1, TRAILER_ZERO = 2, TRAILER_RAW_
  * it. */
 #define LARGE ((size_t)64 << 10)
 
-/* zstd is applied to columns only if that saves 1 / ZSTD_SAVES_PART of their size. A smaller saving
- * is not worth the time that a get needs to decompress them. */
+/* zstd is applied to a block's columns only if that saves 1 / ZSTD_SAVES_PART of their size. A
+ * smaller saving is not worth the time that a get needs to decompress them. */
 #define ZSTD_SAVES_PART 16u
 
 static_assert(TRAILER_CHECKSUM + sizeof(uint64_t) == KVI_SST_TRAILER_LEN, "the trailer's bytes");

@@ -51,7 +51,7 @@ struct kvi_sst_block {
     _Atomic uint32_t refs;
     /* The fields that a cache hit uses are adjacent, directly before the data. */
     _Atomic uint8_t freq; /* requests since the block was queued, up to a small maximum */
-    bool huffman;         /* it was stored with Huffman codes */
+    bool huffman;         /* the block was compressed with Huffman codes */
     uint32_t len;         /* length of data */
     uint8_t data[];       /* the decompressed payload */
 };
@@ -122,18 +122,20 @@ int kvi_sst_block_check(const kvi_sst_env *ctx, uint64_t file_no, uint64_t offse
                         enum kvi_sst_block_kind kind, kvi_slice bytes, kvi_sst_stored *out)
     KVI_NODISCARD;
 
-/** Writes the form->raw_len bytes of a compressed block to raw. Fails like kvi_sst_decompress(). */
+/** Decompresses a block into raw, which receives form->raw_len bytes. Fails like
+ *  kvi_sst_decompress(). */
 int kvi_sst_block_restore(const kvi_sst_env *ctx, const kvi_sst_stored *form, uint8_t *raw)
     KVI_NODISCARD;
 
-/** Creates a block from a verified stored one, whose bytes are not needed afterwards. */
+/** Creates a block in memory from its verified stored form. The stored bytes are not needed
+ *  afterwards. */
 int kvi_sst_block_unpack(const kvi_sst_env *ctx, uint64_t file_no, kvi_sst_handle at,
                          enum kvi_sst_block_kind kind, enum kvi_budget_consumer consumer,
                          const kvi_sst_stored *form, kvi_sst_block **out) KVI_NODISCARD;
 
 /** Appends a stored block to out: the payload, and the trailer. The caller will write it at file
- *  offset `offset`. Unless level is KV_COMPRESS_NONE, compresses the payload if that saves an
- *  eighth. scratch is a buffer of the caller for the compressed payload. */
+ *  offset `offset`. Unless level is KV_COMPRESS_NONE, compresses the payload if that saves at least
+ *  an eighth of its size. scratch is a buffer of the caller for the compressed payload. */
 int kvi_sst_block_encode(const kvi_sst_env *ctx, uint64_t file_no, uint64_t offset,
                          enum kvi_sst_block_kind kind, int level, kvi_slice raw, kvi_buf *scratch,
                          kvi_buf *out) KVI_NODISCARD;

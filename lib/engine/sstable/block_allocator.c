@@ -24,7 +24,7 @@ struct kvi_sst_chunk {
 };
 
 /* A run of cells that was freed recently, and is kept marked as used for quick reuse. After the
- * cache has declined a block, the next allocation often has the same size. */
+ * cache has refused to admit a block, the next allocation often has the same size. */
 typedef struct spare {
     kvi_sst_chunk *chunk;
     uint32_t at, n;
@@ -87,7 +87,7 @@ static void turn_cells(uint64_t *used, uint32_t at, uint32_t count, bool were_us
 }
 
 /* Returns the start of the first run of n free cells from `from` on, or end. Sets *longest to the
- * longest shorter run that was passed. */
+ * length of the longest free run that was skipped as too short. */
 static uint32_t find_run(const uint64_t *used, uint32_t from, uint32_t end, uint32_t n,
                          uint32_t *longest)
 {
@@ -105,7 +105,7 @@ static uint32_t find_run(const uint64_t *used, uint32_t from, uint32_t end, uint
 
 /* --- chunks: the caller holds the lock ---------------------------------------------------- */
 
-/* Allocates a run of n cells. Returns NULL if no chunk has one. */
+/* Allocates n consecutive cells. Returns NULL if no chunk has that many consecutive free cells. */
 static uint8_t *take_run(kvi_sst_block_allocator *a, uint32_t n, kvi_sst_chunk **out)
 {
     for (uint32_t i = 0; i < a->count; i++) {
@@ -166,8 +166,8 @@ static void remove_chunk(kvi_sst_block_allocator *a, const kvi_sst_chunk *c)
     }
 }
 
-/* Frees a run. Returns true if its chunk is no longer needed; the chunk is then on no list and the
- * caller frees it. */
+/* Frees n consecutive cells of the chunk c. Returns true if the chunk is no longer needed; the
+ * chunk is then on no list and the caller frees it. */
 static bool give_run(kvi_sst_block_allocator *a, kvi_sst_chunk *c, uint32_t at, uint32_t n)
 {
     uint32_t begin, end;
@@ -187,7 +187,7 @@ static bool give_run(kvi_sst_block_allocator *a, kvi_sst_chunk *c, uint32_t at, 
 
 /* --- spares: the caller holds the lock ---------------------------------------------------- */
 
-/* Returns a spare (a freed run that was kept for reuse) of exactly n cells, or NULL. */
+/* Returns a run of exactly n cells that was freed and kept for reuse, or NULL. */
 static uint8_t *take_spare(kvi_sst_block_allocator *a, uint32_t n, kvi_sst_chunk **out)
 {
     for (uint32_t i = a->spare_count; i-- > 0;) {
@@ -202,8 +202,8 @@ static uint8_t *take_spare(kvi_sst_block_allocator *a, uint32_t n, kvi_sst_chunk
     return NULL;
 }
 
-/* Frees the oldest spare (a run that was kept for reuse). Returns the spare's chunk if the chunk is
- * no longer needed, otherwise NULL. */
+/* Frees the oldest spare (a freed allocation that was kept for reuse). Returns the spare's chunk if
+ * the chunk is no longer needed, otherwise NULL. */
 static kvi_sst_chunk *drop_spare(kvi_sst_block_allocator *a)
 {
     spare oldest = a->spares[0];
@@ -235,8 +235,8 @@ static kvi_sst_chunk *new_chunk(const kvi_sst_block_allocator *a)
     return NULL;
 }
 
-/* Frees all runs that were kept for reuse. Merged with adjacent free cells, they may fit an
- * allocation that has just failed. */
+/* Frees all runs of cells that were kept for reuse. Merged with adjacent free cells, they may be
+ * large enough for an allocation that has just failed. */
 static void drop_spares(kvi_sst_block_allocator *a)
 {
     kvi_sst_chunk *idle = NULL;
@@ -252,7 +252,7 @@ static void drop_spares(kvi_sst_block_allocator *a)
     }
 }
 
-/* Adds a chunk, then allocates a run from any chunk with enough free cells. */
+/* Adds a chunk of memory, then allocates n adjacent cells from any chunk with enough free cells. */
 static uint8_t *take_new(kvi_sst_block_allocator *a, uint32_t n, kvi_sst_chunk **out)
 {
     kvi_sst_chunk *c = new_chunk(a);

@@ -1,6 +1,6 @@
 /*
- * The allocator for blocks. It divides large chunks, which it maps from the operating system, and
- * all threads allocate from the same chunks.
+ * The allocator for blocks. It maps large chunks from the operating system, and divides them into
+ * blocks. All threads allocate from the same chunks.
  *
  * The C library's allocator keeps freed memory for the thread that had allocated it, and leaves
  * holes between allocations that remain. With that allocator, a process that read with eight

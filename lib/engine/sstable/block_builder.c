@@ -11,7 +11,8 @@
 #include "system/base/error.h"
 
 #define ENTRY_HEAD_MAX ((size_t)KVI_VARINT32_MAX + sizeof(uint64_t))
-#define GAP_MIN        ((size_t)512) /* enough for 63 entries; few blocks of 4 KiB have more */
+/* Room for the header and the slots of 63 entries; few blocks of 4 KiB have more. */
+#define GAP_MIN        ((size_t)512)
 
 void kvi_sst_block_builder_init(kvi_sst_block_builder *b, const kvi_mem *mem)
 {
@@ -44,7 +45,7 @@ size_t kvi_sst_block_builder_len(const kvi_sst_block_builder *b)
     return head_len(b->count) + b->bytes.len - b->gap;
 }
 
-/* Enlarges the gap by at least one slot. */
+/* Enlarges the space reserved for the block's slots by at least one slot. */
 static int widen_gap(kvi_sst_block_builder *b)
 {
     size_t more = kvi_max_size(b->gap, GAP_MIN);
@@ -108,7 +109,8 @@ int kvi_sst_block_builder_add(kvi_sst_block_builder *b, kvi_slice key, uint64_t 
     return KV_OK;
 }
 
-/* Returns the key of entry i. Sets *place to the entry's offset after the gap. */
+/* Returns the key of entry i. Sets *place to the entry's offset counted from the end of the space
+ * reserved for the header and the slots. */
 static kvi_slice key_of(const kvi_sst_block_builder *b, uint32_t i, uint32_t *place)
 {
     const uint8_t *p;
@@ -154,11 +156,12 @@ bool kvi_sst_shorten_key(kvi_buf *key, kvi_slice next)
     size_t differ = n > 0 ? kvi_sst_common_prefix(key->data, above, n) : 0;
 
     if (differ == n)
-        return false; /* one is a prefix of the other */
+        return false; /* one key is a prefix of the other */
     KVI_ASSERT(key->data[differ] < above[differ]);
     for (size_t i = differ; i + 1 < key->len; i++) {
-        /* The byte at `differ` can be incremented if the result stays below next, or becomes a
-         * proper prefix of it. After `differ`, any byte below the maximum can be incremented. */
+        /* The byte at `differ` can be incremented if the result stays below the key `next`, or
+         * becomes a proper prefix of `next`. After `differ`, any byte below the maximum can be
+         * incremented. */
         bool can_rise = i == differ ? key->data[i] + 1 < above[i] || i + 1 < next.len
                                     : key->data[i] < UINT8_MAX;
 

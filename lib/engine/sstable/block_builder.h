@@ -17,7 +17,8 @@
 #include "system/base/buf.h"
 
 typedef struct kvi_sst_block_builder {
-    kvi_buf bytes;  /* `gap` bytes for header and slots, then the entries */
+    /* The first `gap` bytes are reserved for the header and the slots; the entries follow. */
+    kvi_buf bytes;
     kvi_buf places; /* u32 for each entry: its offset after the gap */
     /* Bytes reserved before the entries: 0, or enough for the payload's header and a slot for each
      * entry. */

@@ -9,13 +9,13 @@
 #define BUCKETS_MIN 64u
 #define BUCKETS_MAX (UINT32_C(1) << 26)
 
-/* Limit of the evicted blocks that are not freed yet, as 1 / LEAVING_PART of the budget. Above this
- * limit, no block is admitted while the unfreed blocks and the memory in use together exceed the
- * budget. */
+/* Blocks that are evicted but not yet freed may take 1 / LEAVING_PART of the memory budget. Above
+ * this limit, no block is admitted while the unfreed blocks and the memory in use together exceed
+ * the budget. */
 #define LEAVING_PART 16u
 
-/* The cache leaves as much of the budget free as other consumers have used at their peak. That
- * reserve shrinks by one byte for each KEPT_FOR bytes of new blocks. */
+/* The cache leaves part of the memory budget free, namely the peak usage of the other consumers.
+ * That reserve shrinks by one byte for each KEPT_FOR bytes of new blocks. */
 #define KEPT_FOR 8u
 
 /* kvi_sst_cache_wants() treats the cache as full once fewer bytes than this are free, because it
@@ -26,7 +26,8 @@ typedef struct shard {
     alignas(KVI_CACHE_LINE) kvi_os_mutex lock;
     kvi_sst_block **buckets; /* hash chains, linked by node.chain */
     uint32_t mask;           /* number of buckets - 1 */
-    size_t table_bytes;      /* size of the buckets and ghosts, charged to the budget */
+    /* Size of the buckets and of the policy's ghost table, charged to the budget. */
+    size_t table_bytes;
     kvi_sst_policy policy;
     _Atomic uint64_t hits, misses;
 } shard;
@@ -39,8 +40,8 @@ struct kvi_sst_cache {
     _Atomic size_t kept;         /* bytes of the budget reserved for other consumers */
     size_t memtables, margin;    /* bytes to leave free; see kvi_sst_cache_leave() */
     _Atomic uint32_t next_shard; /* the shard from which to evict next */
-    _Atomic uint32_t loose;      /* cached blocks without a slot */
-    _Atomic uint64_t peeked;     /* hits by peeking, without a lock */
+    _Atomic uint32_t loose;      /* number of cached blocks that no table's slot points to */
+    _Atomic uint64_t peeked;     /* number of cache hits that took no lock */
 };
 
 /* --- a shard: the caller holds its lock --------------------------------------------------- */
@@ -60,7 +61,8 @@ static kvi_sst_block **find(shard *s, uint64_t hash, uint64_t file_no, uint64_t 
     return link;
 }
 
-/* Makes slot the only one that points to the block. NULL: no slot does. */
+/* Makes `slot` the only slot that points to block b. If `slot` is NULL, no slot points to b
+ * afterwards. */
 static void attach(kvi_sst_cache *c, kvi_sst_block *b, kvi_sst_slot *slot)
 {
     if (b->node.slot == slot)
@@ -76,7 +78,8 @@ static void attach(kvi_sst_cache *c, kvi_sst_block *b, kvi_sst_slot *slot)
         atomic_fetch_add_explicit(&c->loose, 1, memory_order_relaxed);
 }
 
-/* Removes a block from its chain and its slot. It has been removed from the policy already. */
+/* Removes a block from its hash chain and its slot. The block has already been removed from the
+ * eviction policy's queues. */
 static void unchain(kvi_sst_cache *c, shard *s, kvi_sst_block *b)
 {
     uint64_t hash = kvi_sst_policy_hash(b->node.file_no, b->node.offset);
@@ -89,8 +92,8 @@ static void unchain(kvi_sst_cache *c, shard *s, kvi_sst_block *b)
     atomic_fetch_sub_explicit(&c->loose, 1, memory_order_relaxed);
 }
 
-/* Sets the number of buckets and adjusts the ghost table. Returns false and changes nothing if out
- * of memory. */
+/* Sets the number of buckets and adjusts the table of recently evicted blocks (ghosts). Returns
+ * false and changes nothing if out of memory. */
 static bool resize(kvi_sst_cache *c, shard *s, uint32_t bucket_count)
 {
     kvi_sst_block **old = s->buckets;
@@ -223,8 +226,9 @@ static size_t over_limit(const kvi_sst_cache *c, size_t more)
     return used > c->budget->limit ? used - c->budget->limit : 0;
 }
 
-/* Updates the reserve for other consumers before a block of this size is admitted. Concurrent calls
- * may lose an update, which the next call corrects. */
+/* Updates how much of the memory budget the cache leaves to other consumers. Called before a block
+ * of this size enters the cache. Concurrent calls may lose an update, which the next call
+ * corrects. */
 static void keep_for_others(kvi_sst_cache *c, size_t bytes)
 {
     size_t held = kvi_budget_held(c->budget, KVI_BUDGET_CACHE);
@@ -241,8 +245,8 @@ static void keep_for_others(kvi_sst_cache *c, size_t bytes)
 
 /* Returns whether evicted blocks that are not freed yet use too much memory, so that new blocks
  * should not be admitted. While a reader sleeps inside its epoch, no block that was evicted since
- * can be freed, although its bytes have left the budget. A block that is not admitted, however, is
- * freed immediately. */
+ * can be freed, although its bytes no longer count against the budget. A block that is not
+ * admitted, however, is freed immediately. */
 static bool is_held_up(const kvi_sst_cache *c)
 {
     size_t leaving = atomic_load_explicit(&c->budget->leaving, memory_order_relaxed);
@@ -270,8 +274,8 @@ static bool admits(kvi_sst_cache *c, shard *s, uint64_t hash, size_t uncharged)
     return admitted;
 }
 
-/* Evicts until the budget is met, beginning with the shard of the new block, so that the shards
- * keep their sizes. */
+/* Evicts blocks until the cache is within its budget. Begins with the new block's shard, so that
+ * the shards keep their sizes. */
 static bool make_space(kvi_sst_cache *c, shard *s)
 {
     size_t over = over_limit(c, 0);
@@ -380,7 +384,8 @@ static kvi_sst_block *look_up(kvi_sst_cache *c, uint64_t hash, uint64_t file_no,
     shard *s = shard_of(c, hash);
     kvi_sst_block *b = NULL;
 
-    /* If slots point to all cached blocks, an empty slot means that the block is not cached. */
+    /* Skip the locked lookup if the slot is empty and every cached block has a slot (`loose` is 0):
+     * the block is then not cached. */
     if (!slot || atomic_load(&slot->block) ||
         atomic_load_explicit(&c->loose, memory_order_relaxed) > 0) {
         kvi_os_mutex_lock(&s->lock);
@@ -447,7 +452,8 @@ void kvi_sst_cache_put(kvi_sst_cache *c, uint64_t file_no, uint64_t offset, kvi_
         return;
     kvi_os_mutex_lock(&s->lock);
     if (s->policy.count > s->mask && s->mask < BUCKETS_MAX - 1)
-        grown = resize(c, s, (s->mask + 1) * 2); /* a failure only makes the chains longer */
+        /* If the resize fails, the hash chains only get longer. */
+        grown = resize(c, s, (s->mask + 1) * 2);
     link = find(s, hash, file_no, offset);
     if (!*link) {
         kvi_sst_block_ref(block);

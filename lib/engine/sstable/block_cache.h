@@ -71,7 +71,8 @@ kvi_sst_block *kvi_sst_cache_find(kvi_sst_cache *c, uint64_t file_no, uint64_t o
 bool kvi_sst_cache_has(kvi_sst_cache *c, uint64_t file_no, uint64_t offset);
 
 /** Returns whether it is worth creating a block of about len bytes for kvi_sst_cache_put(). If not,
- *  this call has recorded the request, and the block must not be offered. */
+ *  this call has already counted the request for the block, and the caller must not call
+ *  kvi_sst_cache_put(). */
 bool kvi_sst_cache_wants(kvi_sst_cache *c, uint64_t file_no, uint64_t offset, size_t len);
 
 /** Offers a block that was just read, is already charged as KVI_BUDGET_CACHE, and is in no cache.

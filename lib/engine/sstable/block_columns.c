@@ -12,14 +12,15 @@
 enum { SHARED, REST_LEN, VALUE_LEN, SEQUENCE, REST, KIND, VALUE, COLUMNS };
 
 /* Offsets in the header. It has the number of entries, the length of the prefix that all keys
- * share, and the lengths of the columns before KIND. */
+ * share, and the lengths of all columns that precede the column KIND. */
 enum { AT_SKIP = 2, AT_LENGTHS = 4, HEAD_LEN = AT_LENGTHS + 2 * KIND };
 
 #define ENTRIES_MAX (KVI_SST_COLUMNS_MAX / (KVI_SST_SLOT_LEN + KVI_SST_ENTRY_MIN))
 #define STEP        ((size_t)KVI_SST_COLUMNS_SLACK)
 
 /* Returns whether the part of a key after the shared prefix is stored as its difference from the
- * previous key. Counters and times at the end of keys then become equal bytes. */
+ * previous key. Keys that end in a counter or a time then have equal differences, which compress
+ * well. */
 static inline bool is_difference(size_t shared, size_t rest, size_t previous_len)
 {
     return rest <= KVI_SST_DIFFERENCE_MAX && shared + rest == previous_len;
@@ -102,7 +103,8 @@ size_t kvi_sst_columns_encode(kvi_slice raw, uint8_t *out)
     measure(&l, shared, len);
     for (size_t c = 0; c < COLUMNS; c++)
         total += len[c];
-    KVI_ASSERT(total <= raw.len); /* each entry saves at least two bytes */
+    /* In columns, each entry is at least two bytes shorter than in the plain block. */
+    KVI_ASSERT(total <= raw.len);
     kvi_put_u16(out, (uint16_t)l.count);
     kvi_put_u16(out + AT_SKIP, (uint16_t)l.skip);
     for (size_t c = 0; c < COLUMNS; c++) {

@@ -1,6 +1,7 @@
 /*
  * Converts the payload of a data block to columns and back (table_format.h). Columns omit the slots
- * and the repeated parts of keys and tags, so zstd has less to compress and to decompress. Pure.
+ * and the repeated parts of keys and tags, so zstd has less to compress and to decompress. The
+ * functions have no side effects.
  */
 #ifndef KVI_SSTABLE_BLOCK_COLUMNS_H
 #define KVI_SSTABLE_BLOCK_COLUMNS_H
@@ -8,7 +9,8 @@
 #include "engine/sstable/table_format.h"
 #include "system/base/slice.h"
 
-/* With fewer entries, columns gain nothing, and may even be longer than the payload. */
+/* A block is stored in columns only if it has at least this many entries. With fewer, columns gain
+ * nothing, and may even be longer than the plain payload. */
 #define KVI_SST_COLUMNS_ENTRIES 4u
 
 /* The decoder copies short keys and values in steps of this many bytes. */

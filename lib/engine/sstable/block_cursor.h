@@ -14,7 +14,8 @@
 #include "engine/sstable/cursor.h"
 #include "system/base/check.h"
 
-#define KVI_SST_PREFETCH_BYTES 768u /* distance at which a forward step prefetches entries */
+/* A forward step prefetches the entries this many bytes ahead. */
+#define KVI_SST_PREFETCH_BYTES 768u
 
 /** A zeroed struct is a cursor over an empty payload. */
 typedef struct kvi_sst_block_cursor {
@@ -42,7 +43,8 @@ static inline void kvi_sst_block_cursor_lend(kvi_sst_block_cursor *bc, uint32_t 
     bc->at = at;
 }
 
-/** Prefetches two cache lines, about one short entry, that later steps forward will read. */
+/** Prefetches two cache lines, about one short entry, that the cursor will read in later forward
+ *  steps. */
 static inline void kvi_sst_block_cursor_prefetch(const kvi_sst_block_cursor *bc)
 {
     const uint8_t *ahead = kvi_slice_bytes(bc->c.key) + KVI_SST_PREFETCH_BYTES;

@@ -1,6 +1,6 @@
 /*
  * Parses the uncompressed payload of a data or index block (table_format.h), for searches and
- * iteration. Inline, because reads spend most of their time here. Pure.
+ * iteration. Inline, because reads spend most of their time here. No side effects.
  *
  * All lengths are checked, so malformed input cannot cause an out-of-bounds read. The order of
  * entries is not checked.
@@ -88,8 +88,9 @@ static inline bool kvi_sst_layout_entry(const kvi_sst_layout *l, uint32_t i, kvi
     return true;
 }
 
-/** Returns the four bytes of key after the first `skip` as a big-endian number, padded with zeros.
- *  Of two keys with the same first `skip` bytes, the smaller never has the greater head. */
+/** Returns the key's head: the four bytes that follow its first `skip` bytes, as a big-endian
+ *  number, padded with zeros. Of two keys with the same first `skip` bytes, the smaller never has
+ *  the greater head. */
 static inline uint32_t kvi_sst_head(kvi_slice key, size_t skip)
 {
     const uint8_t *p = key.data;

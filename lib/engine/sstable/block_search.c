@@ -8,7 +8,8 @@
  */
 #include "engine/sstable/block_search.h"
 
-/* Returns the index of the first slot from `from` on that is not less than slot. */
+/* Searches the block's slots from index `from` on. Returns the index of the first one that is not
+ * less than `slot`. */
 static uint32_t first_slot(const kvi_sst_layout *l, uint32_t from, uint64_t slot)
 {
     uint32_t n = l->count - from;
@@ -93,7 +94,8 @@ int kvi_sst_layout_search(const kvi_sst_layout *l, kvi_slice key, uint64_t tag,
      * compared: the key sorts before or after all entries. */
     if (KVI_UNLIKELY(alike < l->skip))
         return first_entry(l, order < 0 ? l->count : 0, 0, key, tag, out);
-    if (KVI_LIKELY(order >= 0)) /* entries in earlier slots have smaller heads */
+    /* Entries in earlier slots have smaller heads (the key bytes stored in a slot). */
+    if (KVI_LIKELY(order >= 0))
         return KV_OK;
     high = head < UINT32_MAX && low < l->count ? first_slot(l, low, ((uint64_t)head + 1) << 32)
                                                : l->count;

@@ -8,8 +8,8 @@
 #define ENTRY_STORED 6u  /* bytes that the slot and the tag of an entry take after compression */
 #define ENTRY_PLAIN  16u /* bytes of an entry's slot and tag without compression */
 #define LEVEL        1   /* the fastest level of zstd that has entropy coding */
-/* Only this many bytes of each key and value are compressed. The rest is assumed to shrink at the
- * ratio of the whole block. */
+/* For the estimate, only this many bytes of each key and value are compressed. The rest is assumed
+ * to shrink at the ratio of the whole block. */
 #define PART_MAX     (UINT32_C(16) << 10)
 
 /** The state for estimating the stored size of the first entries of a block. */
@@ -28,7 +28,8 @@ static int gather(scales *s, kvi_slice part, uint64_t *rest)
     return len > 0 ? kvi_buf_append(&s->raw, part.data, len) : KV_OK;
 }
 
-/** Sets *bytes to the stored size of the first `count` entries, and moves to the last of them. */
+/** Sets *bytes to the size on disk of the block's first `count` entries, and moves the cursor to
+ *  the last of these entries. */
 static int weigh(scales *s, uint32_t count, double *bytes)
 {
     const kvi_cursor *c = &s->bc->c;
@@ -51,8 +52,8 @@ static int weigh(scales *s, uint32_t count, double *bytes)
     return err;
 }
 
-/** Moves by binary search to the first of `count` entries that ends after the fraction `share` of
- *  their stored bytes. */
+/** Moves by binary search to the entry that lies at the fraction `share` of the stored bytes of
+ *  `count` entries: the first entry that ends after that point. */
 static int search(scales *s, uint32_t count, double share, double *end)
 {
     uint32_t before = 0, upto = count;
@@ -71,7 +72,7 @@ static int search(scales *s, uint32_t count, double share, double *end)
             before = middle;
         }
     }
-    s->ratio = 1; /* moves to the entry without another compression */
+    s->ratio = 1; /* so that weigh() only moves to the entry, and compresses nothing */
     return err ? err : weigh(s, upto, &bytes);
 }
 

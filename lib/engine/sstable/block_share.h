@@ -9,10 +9,10 @@
 #include "engine/sstable/block_cursor.h"
 #include "engine/sstable/table_env.h"
 
-/** Moves bc to the entry at the fraction `share`, from 0 to 1, of a block that takes stored_len
- *  bytes in its file. Sets *end to the fraction at which that entry ends. Compresses parts of the
- *  block a few times. Returns KV_ENOMEM, or KV_ECORRUPT without setting the thread's error
- *  detail. */
+/** Moves bc to the entry at the fraction `share`, from 0 to 1, of the block's compressed bytes. The
+ *  block takes stored_len bytes in its file. Sets *end to the fraction at which that entry ends.
+ *  Compresses parts of the block a few times. Returns KV_ENOMEM, or KV_ECORRUPT without setting the
+ *  thread's error detail. */
 int kvi_sst_block_seek_share(const kvi_sst_env *ctx, kvi_sst_block_cursor *bc, uint64_t stored_len,
                              double share, double *end) KVI_NODISCARD;
 

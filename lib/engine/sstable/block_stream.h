@@ -16,7 +16,8 @@
 #include "engine/sstable/table_format.h"
 
 #define KVI_SST_STREAM_MIN     ((size_t)32 << 10)
-#define KVI_SST_STREAM_DIVISOR 32u /* a value of budget / this is too large to copy */
+/* A value of 1 / this of the memory budget is too large to copy. */
+#define KVI_SST_STREAM_DIVISOR 32u
 
 /** Returns whether a second copy of len bytes would take too much of the budget. */
 static inline bool kvi_sst_is_huge(const kvi_sst_env *ctx, size_t len)
@@ -24,8 +25,9 @@ static inline bool kvi_sst_is_huge(const kvi_sst_env *ctx, size_t len)
     return len >= KVI_SST_STREAM_MIN && len >= ctx->budget->limit / KVI_SST_STREAM_DIVISOR;
 }
 
-/** Passes the stored form of a block at this offset to `out`. Its payload is head, then value.
- *  level may be KV_COMPRESS_NONE. KV_ETOOBIG, KV_ENOMEM, or the error of `out`. */
+/** Encodes a block for this file offset, and passes its bytes to `out`. The block's payload is
+ *  `head` followed by `value`. level may be KV_COMPRESS_NONE. KV_ETOOBIG, KV_ENOMEM, or the error
+ *  of `out`. */
 int kvi_sst_block_stream(const kvi_sst_env *ctx, uint64_t file_no, uint64_t offset, int level,
                          kvi_slice head, kvi_slice value, kvi_sst_sink out) KVI_NODISCARD;
 

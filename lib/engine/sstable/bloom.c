@@ -16,7 +16,7 @@
  * there are more false positives. */
 #define LINES_MAX ((KVI_SST_BLOCK_MAX - TAIL_LEN) / KVI_SST_FILTER_LINE)
 
-/* Returns the offset of the line of this hash. */
+/* Returns the byte offset of the Bloom filter line that this hash maps to. */
 static size_t line_of(uint64_t hash, uint32_t line_count)
 {
     return (size_t)kvi_sst_bloom_line(hash, line_count) * KVI_SST_FILTER_LINE;

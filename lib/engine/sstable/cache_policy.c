@@ -10,9 +10,10 @@
 #define GHOST_CLOCK_START (UINT32_C(1) << 31) /* makes an empty slot look old */
 /* The small queue's share of the bytes is one tenth. */
 #define SMALL_PART        10u
-#define SMALL_KEEP_FREQ   2u /* requests that move a block to the main queue */
-/* A shard with fewer blocks than this admits every block, because its ghost table says too
- * little. */
+/* A block with this many hits moves from the small queue to the main queue. */
+#define SMALL_KEEP_FREQ   2u
+/* A shard with fewer blocks than this admits every block, because its record of evicted blocks
+ * (ghost table) is too small to guide admission. */
 #define OPEN_BLOCKS       8u
 
 uint64_t kvi_sst_policy_hash(uint64_t file_no, uint64_t offset)
@@ -53,8 +54,8 @@ size_t kvi_sst_policy_resize(kvi_sst_policy *p, const kvi_mem *mem, uint32_t blo
     return ghost_bytes(p);
 }
 
-/* Returns the set of the ghost table for a hash. The shard and the bucket are chosen by other
- * bits. */
+/* Returns the set for a hash in the set-associative ghost table. Other bits of the hash choose the
+ * shard and the bucket. */
 static kvi_sst_ghost *ghost_set(kvi_sst_policy *p, uint64_t hash)
 {
     return &p->ghosts[(size_t)((uint32_t)(hash >> 24) & p->ghost_mask) * GHOST_WAYS];
@@ -74,9 +75,9 @@ static void ghost_add(kvi_sst_policy *p, uint64_t hash)
     *oldest = (kvi_sst_ghost){(uint32_t)hash, p->clock++};
 }
 
-/* Returns the block's ghost (its entry in the table of evicted or declined blocks) if the ghost is
- * recent, otherwise NULL. A ghost is recent while the number of newer ghosts is at most the number
- * of blocks in the shard. */
+/* Returns the block's ghost (its entry in the table of blocks that were evicted or not admitted) if
+ * the ghost is recent, otherwise NULL. A ghost is recent while the number of newer ghosts is at
+ * most the number of blocks in the shard. */
 static kvi_sst_ghost *ghost_find(kvi_sst_policy *p, uint64_t hash)
 {
     kvi_sst_ghost *set;
@@ -90,7 +91,7 @@ static kvi_sst_ghost *ghost_find(kvi_sst_policy *p, uint64_t hash)
     return NULL;
 }
 
-/* Removes the block's ghost. Returns whether there was a recent one. */
+/* Removes the block's ghost. Returns whether the block had a recent ghost. */
 static bool ghost_take(kvi_sst_policy *p, uint64_t hash)
 {
     kvi_sst_ghost *ghost = ghost_find(p, hash);
@@ -150,8 +151,8 @@ static uint8_t freq_of(const kvi_sst_block *b)
     return atomic_load_explicit(&b->freq, memory_order_relaxed);
 }
 
-/* Examines the oldest block of the small queue. Returns it as the victim, or moves it to the main
- * queue and returns NULL. */
+/* Examines the oldest block of the cache's small queue. Returns it as the block to evict, or moves
+ * it to the main queue and returns NULL. */
 static kvi_sst_block *try_small(kvi_sst_policy *p)
 {
     kvi_sst_block *b = oldest_of(&p->small);
@@ -187,7 +188,8 @@ static kvi_sst_block *try_main(kvi_sst_policy *p)
 kvi_sst_block *kvi_sst_policy_victim(kvi_sst_policy *p)
 {
     /* Upper bound for the search: each block leaves the small queue once, and is inserted into the
-     * main queue again at most freq times. If it still is not a victim then, readers hold it. */
+     * main queue again at most freq times. A block that is still not evicted after that must be
+     * held by readers. */
     uint64_t checks = (uint64_t)p->count * (KVI_SST_POLICY_FREQ_MAX + 2);
 
     for (; checks > 0; checks--) {

@@ -26,18 +26,20 @@
 
 #define KVI_SST_POLICY_FREQ_MAX 3u
 
-/** The hash of a block that has left the small queue. The table consists of sets of 4, in which a
- *  new ghost replaces the oldest. */
+/** A ghost: the hash of a block that was evicted from the small queue, or was not admitted. The
+ *  table of ghosts is 4-way set-associative, and a new ghost replaces the oldest one in its set. */
 typedef struct kvi_sst_ghost {
     uint32_t print;
-    uint32_t stamp; /* value of the policy's clock when the ghost was added */
+    /* Value of the policy's clock when the ghost was added. */
+    uint32_t stamp;
 } kvi_sst_ghost;
 
 typedef struct kvi_sst_policy {
     kvi_list small, main; /* linked by the blocks' node.queue, oldest first */
     size_t small_bytes, main_bytes;
-    uint32_t count;        /* blocks in both queues */
-    kvi_sst_ghost *ghosts; /* 4 * (ghost_mask + 1) entries; NULL: no ghosts are recorded */
+    uint32_t count; /* blocks in both queues */
+    /* 4 * (ghost_mask + 1) entries; NULL: evicted blocks are not remembered. */
+    kvi_sst_ghost *ghosts;
     uint32_t ghost_mask;
     uint32_t clock; /* number of ghosts added so far */
 } kvi_sst_policy;
@@ -58,9 +60,9 @@ bool kvi_sst_policy_should_admit(kvi_sst_policy *p, uint64_t hash);
 /** Adds a block. hash is that of kvi_sst_policy_hash(). */
 void kvi_sst_policy_admit(kvi_sst_policy *p, kvi_sst_block *b, uint64_t hash);
 
-/** Records a request for a block in the cache. May be called without the lock. An increment that is
- *  lost between two threads is harmless, and hot blocks, whose count is at the maximum, are not
- *  written to. */
+/** Records a cache hit on the block. May be called without the lock. An increment that is lost
+ *  between two threads is harmless, and hot blocks, whose count is at the maximum, are not written
+ *  to. */
 static inline void kvi_sst_policy_hit(kvi_sst_block *b)
 {
     uint8_t freq = atomic_load_explicit(&b->freq, memory_order_relaxed);

@@ -19,7 +19,7 @@
 #define LEVEL_FAST (-1)
 
 /* When a huge value is compressed as a stream, the zstd window is about 1 / LOOKBACK_DIVISOR of the
- * budget. Its context takes up to eight times as much at the usual levels. */
+ * budget. The zstd context takes up to eight times as much at the usual levels. */
 #define LOOKBACK_DIVISOR 128u
 #define LOOKBACK_LOG_MIN 15
 #define LOOKBACK_LOG_MAX 23
@@ -27,15 +27,17 @@
 typedef struct unpacker {
     ZSTD_DCtx *zstd;
     const kvi_mem *mem; /* the allocator of this struct */
-    /* Not on the stack, which belongs to the application's thread and may be small. */
+    /* This buffer is not on the stack, because the stack belongs to the application's thread and
+     * may be small. */
     uint8_t columns[KVI_SST_COLUMNS_MAX + KVI_SST_COLUMNS_SLACK];
 } unpacker;
 
 struct kvi_sst_codec {
     kvi_mem mem;
-    kvi_budget_mem charged; /* zeroed: contexts are not charged */
+    /* Charges zstd contexts to the budget; if zeroed, they are not charged. */
+    kvi_budget_mem charged;
     kvi_os_mutex lock;
-    ZSTD_CCtx *packers[KVI_SST_CODEC_POOL]; /* idle contexts */
+    ZSTD_CCtx *packers[KVI_SST_CODEC_POOL]; /* idle zstd compression contexts */
     unpacker *unpackers[KVI_SST_CODEC_POOL];
     unsigned packer_count, unpacker_count;
 };
@@ -90,7 +92,8 @@ int kvi_sst_codec_new(const kvi_mem *mem, kvi_os_jitter *jitter, kvi_sst_codec *
 
 void kvi_sst_codec_charge(kvi_sst_codec *c, kvi_budget *budget)
 {
-    kvi_budget_mem_init(&c->charged, &c->mem, budget, true); /* no flush releases a context */
+    /* A flush would not free a zstd context. */
+    kvi_budget_mem_init(&c->charged, &c->mem, budget, true);
 }
 
 void kvi_sst_codec_free(kvi_sst_codec *c)
@@ -184,7 +187,8 @@ static int out_of_memory(void)
     return kvi_error_set(KV_ENOMEM, "cannot allocate memory for zstd");
 }
 
-/* Appends a frame to out if it has at most `limit` bytes. */
+/* Compresses raw into a zstd frame, and appends the frame to out if it has at most `limit`
+ * bytes. */
 static int append_frame(kvi_sst_codec *c, int level, kvi_slice raw, size_t limit, kvi_buf *out)
 {
     ZSTD_CCtx *packer;
@@ -229,7 +233,7 @@ int kvi_sst_compress_frame(kvi_sst_codec *c, int level, kvi_slice raw, kvi_buf *
     size_t before = out->len;
     int err = append_frame(c, level, raw, ZSTD_compressBound(raw.len), out);
 
-    KVI_ASSERT(err || out->len > before); /* any frame fits into the bound */
+    KVI_ASSERT(err || out->len > before); /* every frame fits into ZSTD_compressBound() */
     return err;
 }
 
@@ -250,12 +254,12 @@ typedef struct frame_stream {
     ZSTD_CCtx *packer;
     const kvi_slice *parts;
     size_t piece_len; /* bytes that are compressed at a time */
-    kvi_buf packed;   /* has space for the result of a piece */
+    kvi_buf packed;   /* has space for one compressed piece */
     bool smaller;
 } frame_stream;
 
 /** Compresses the parts to `out`. If out is NULL, this is a trial: it writes nothing, and stops as
- *  soon as it has saved an eighth. */
+ *  soon as compression has saved an eighth of the size. */
 static int stream_frame(frame_stream *s, const kvi_sst_sink *out)
 {
     size_t first = s->parts[0].len, len = first + s->parts[1].len, made = 0;
@@ -312,7 +316,8 @@ int kvi_sst_compress_stream(const kvi_sst_env *ctx, int level, const kvi_slice p
 
 bool kvi_sst_has_huffman_codes(kvi_slice packed)
 {
-    enum { BLOCK_HEAD = 3, COMPRESSED = 2 }; /* RFC 8878: the type of a block, and of literals */
+    /* RFC 8878: COMPRESSED is the type code both of a block and of its literals. */
+    enum { BLOCK_HEAD = 3, COMPRESSED = 2 };
     size_t at = ZSTD_frameHeaderSize(packed.data, packed.len);
     const uint8_t *bytes = packed.data;
 

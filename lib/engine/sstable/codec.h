@@ -18,8 +18,8 @@
 #define KVI_SST_CODEC_BUDGET_DIVISOR 16u
 
 int kvi_sst_codec_new(const kvi_mem *mem, kvi_os_jitter *jitter, kvi_sst_codec **out) KVI_NODISCARD;
-/** Charges the contexts that are created from now on as KVI_BUDGET_WORK. budget is borrowed. No
- *  other thread uses the codec. */
+/** Charges the zstd contexts that are created from now on as KVI_BUDGET_WORK. budget is borrowed.
+ *  No other thread may use the codec during this call. */
 void kvi_sst_codec_charge(kvi_sst_codec *c, kvi_budget *budget);
 /** No thread may use the codec any more. NULL is allowed. */
 void kvi_sst_codec_free(kvi_sst_codec *c);
@@ -35,8 +35,9 @@ int kvi_sst_compress_frame(kvi_sst_codec *c, int level, kvi_slice raw, kvi_buf *
 
 #define KVI_SST_FRAME_HEAD 9u /* bytes that kvi_sst_store_frame() adds */
 
-/** Appends raw, of at most KVI_SST_COLUMNS_MAX bytes, to out as a frame without compression. The
- *  search for the blocks of a damaged table finds it like any other frame. KV_OK, KV_ENOMEM. */
+/** Appends raw, of at most KVI_SST_COLUMNS_MAX bytes, to out as a frame without compression. If the
+ *  table is damaged, the search for its blocks finds this frame like a compressed one. KV_OK,
+ *  KV_ENOMEM. */
 int kvi_sst_store_frame(kvi_slice raw, kvi_buf *out) KVI_NODISCARD;
 
 /** The destination of a stream of bytes. */
@@ -60,8 +61,8 @@ static inline uint64_t kvi_sst_unpacked_max(size_t packed_len)
     return ((uint64_t)packed_len / 4 + 1) * ((uint64_t)128 << 10);
 }
 
-/** Returns whether a frame begins with Huffman codes, which KV_COMPRESS_FAST does not write. Their
- *  table takes much of the time to decompress a small block. */
+/** Returns whether a frame begins with Huffman codes, which KV_COMPRESS_FAST does not write.
+ *  Decoding the Huffman table takes much of the time to decompress a small block. */
 bool kvi_sst_has_huffman_codes(kvi_slice packed);
 
 /** Decompresses packed to exactly raw_len bytes. KV_ECORRUPT: the data is malformed or has another
@@ -69,7 +70,8 @@ bool kvi_sst_has_huffman_codes(kvi_slice packed);
 int kvi_sst_decompress(kvi_sst_codec *c, kvi_slice packed, uint8_t *raw, size_t raw_len)
     KVI_NODISCARD;
 
-/** Like kvi_sst_decompress(), for a frame of columns (block_columns.h). Restores the payload. */
+/** Like kvi_sst_decompress(), for a block that was compressed in columns (block_columns.h). Also
+ *  converts the columns back to the block's payload. */
 int kvi_sst_decompress_columns(kvi_sst_codec *c, kvi_slice packed, uint8_t *raw, size_t raw_len)
     KVI_NODISCARD;
 

@@ -47,7 +47,8 @@ struct kvi_cursor_ops {
 
 enum kvi_cursor_weight {
     KVI_CURSOR_LIGHT,
-    /* The cursor holds a block that takes a large part of the budget. Its rest op releases that. */
+    /* The cursor holds a block that takes a large part of the budget. The cursor's rest() operation
+     * releases that block. */
     KVI_CURSOR_HEAVY,
     KVI_CURSOR_RESTING
 };
@@ -65,8 +66,8 @@ struct kvi_cursor {
     /* The cursor over the block of the current entry. NULL: the entry is not in a table. */
     struct kvi_sst_block_cursor *block;
     const kvi_cursor *second; /* in a merge: the source with the second entry in order, or NULL */
-    /* An upper bound of the keys that the owner needs, exclusive. Reading ahead ends there. The
-     * owner may set it before the first move. Borrowed until close. Empty: unknown. */
+    /* An exclusive upper bound of the keys that the cursor's owner needs. Reading ahead ends there.
+     * The owner may set it before the first move. Borrowed until close. Empty: unknown. */
     kvi_slice until;
 };
 

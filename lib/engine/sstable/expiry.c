@@ -10,8 +10,8 @@
 #include "system/base/histogram.h"
 
 #define STALE_PART 2u /* a table is stale once 1 / STALE_PART of its bytes has expired */
-/* If a table becomes stale in the last 1 / SOON_PART of its life, it is not rewritten, because it
- * can soon be dropped as a whole. */
+/* A stale table is not rewritten if it becomes stale only in the last 1 / SOON_PART of its life,
+ * because it can soon be dropped as a whole. */
 #define SOON_PART  4u
 
 /* --- counting ----------------------------------------------------------------------------- */
@@ -43,8 +43,8 @@ void kvi_sst_expiry_add(kvi_sst_expiry_count *c, kvi_slice key, uint64_t tag, kv
         c->expired += bytes;
 }
 
-/* Returns when half of the bytes have expired. The result is late by at most an eighth of the time
- * until then. */
+/* Returns the time by which half of the bytes will have expired. The result may be too late by up
+ * to an eighth of the time remaining until then. */
 static int64_t half_expired_ms(const kvi_sst_expiry_count *c)
 {
     uint64_t expired = c->expired, enough = c->bytes / STALE_PART + 1;
@@ -105,7 +105,7 @@ int kvi_sst_expiry_sample(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t fi
         for (uint32_t i = 0; i < most; i++)
             count_block(&s, (uint32_t)((uint64_t)i * blocks / most), c);
         kvi_sst_table_salvage_close(&s);
-        /* Entries outside of the sample may never expire. */
+        /* Some entries outside the sample may have no expiry, so pass an unlimited entry count. */
         *out = kvi_sst_expiry_end(c, UINT64_MAX);
     }
     kvi_mem_free(ctx->mem, c);

@@ -34,18 +34,19 @@ typedef struct kvi_sst_expiry {
 typedef struct kvi_sst_expiry_count {
     int64_t begin_ms;
     int64_t last_ms;         /* latest expiry time; 1: none */
-    uint64_t entries, bytes; /* totals of the entries counted so far */
+    uint64_t entries, bytes; /* the number and the total size of the entries counted so far */
     uint64_t expired;        /* bytes already expired at begin_ms */
     bool lasting;            /* some entry neither is a tombstone nor expires */
-    /* Bytes by time to live at begin_ms, in ms; buckets as in histogram.h. */
+    /* A histogram of bytes by their remaining time to live at begin_ms, in ms. The buckets are
+     * those of histogram.h. */
     uint64_t expiring[KV_LATENCY_BUCKETS];
 } kvi_sst_expiry_count;
 
 void kvi_sst_expiry_begin(kvi_sst_expiry_count *c, int64_t now_ms);
 /** Counts an entry. value is as stored, including its expiry time. */
 void kvi_sst_expiry_add(kvi_sst_expiry_count *c, kvi_slice key, uint64_t tag, kvi_slice value);
-/** Returns the expiry times of the counted table, which has `entries` entries in all. If some were
- *  not counted, they are assumed never to expire. */
+/** Returns a table's expiry times from the counts in c. The table has `entries` entries in all.
+ *  Entries that c has not counted are assumed never to expire. */
 kvi_sst_expiry kvi_sst_expiry_end(const kvi_sst_expiry_count *c, uint64_t entries);
 
 /** Estimates a table's expiry times from up to KVI_SST_EXPIRY_SAMPLE data blocks. recorded: see

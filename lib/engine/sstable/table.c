@@ -19,8 +19,8 @@
 #define HITS_MAX  16u
 #define HITS_MOST 8u
 
-/* Only blocks up to this size count as slow to decode. In a larger block, building the Huffman
- * table is a small part of decompression. */
+/* Building the Huffman table makes a small block slow to decompress. Only blocks up to this size
+ * count as slow, because in a larger block that is a small part of the work. */
 #define SMALL_BLOCK 16384u
 
 size_t kvi_sst_table_memory(const kvi_sst_table *t)
@@ -101,7 +101,8 @@ bool kvi_sst_table_prefetch(const kvi_sst_table *t, kvi_slice from, kvi_slice to
     len = kvi_min_u64(end - first.offset, KVI_SST_SCAN_AHEAD / 2);
     start = backward ? end - len : first.offset;
     end = start + len;
-    if (last.offset > first.offset + first.len) { /* a scan's read-ahead ignores the bounds */
+    /* Add a margin, because a scan reads ahead past its bounds. */
+    if (last.offset > first.offset + first.len) {
         start -= backward ? kvi_min_u64(start, KVI_SST_SCAN_AHEAD) : 0;
         end += KVI_SST_SCAN_AHEAD;
     }
@@ -154,7 +155,7 @@ static int read_block(const kvi_sst_table *t, kvi_sst_handle at, kvi_sst_readahe
                                        bytes, out);
         if (!err)
             return KV_OK;
-        /* The failure may concern bytes after this block, so read the block alone. */
+        /* The read-ahead may have failed on bytes after this block, so read the block alone. */
         kvi_sst_readahead_set_table(ahead, t);
     }
     return kvi_sst_block_read(t->ctx, t->file, t->file_no, at, KVI_SST_DATA, KVI_BUDGET_CACHE, out);
@@ -174,8 +175,8 @@ static int read_block_at_once(const kvi_sst_table *t, kvi_sst_handle at, kvi_sst
     return KVI_AGAIN;
 }
 
-/* Returns the stored bytes of a data block in the mapping, or none. Prefetches all of them, because
- * the checksum is verified next. */
+/* Returns the stored bytes of a data block in the file's memory mapping, or an empty slice if they
+ * are not mapped. Prefetches all of them, because the checksum is verified next. */
 static kvi_slice mapped_block(const kvi_sst_table *t, kvi_sst_handle at)
 {
     const uint8_t *bytes = kvi_sst_table_mapped(t, at.offset, at.len);
@@ -203,8 +204,8 @@ static void count_decoding(const kvi_sst_table *t, kvi_sst_handle at, const kvi_
         t->ctx->decoded_often(t->ctx->user);
 }
 
-/* Reads a block that the cache lacks, and offers it to the cache. mapped has its stored bytes if
- * the file is mapped, and is otherwise empty. */
+/* Reads a block that the cache lacks, and offers it to the cache. `mapped` has the block's stored
+ * bytes if the file is mapped, and is otherwise empty. */
 static int read_and_offer(const kvi_sst_table *t, const kvi_sst_place *p, kvi_slice mapped,
                           bool memory_only, kvi_sst_readahead *ahead, kvi_sst_block **out)
 {
@@ -259,21 +260,22 @@ typedef struct wanted {
     enum kvi_sst_wait wait;
 } wanted;
 
-/* Returns whether the get waits for `part`, which is the index or the data block. */
+/* Returns whether the get may wait for a disk read of `part`, which is the index or the data
+ * block. */
 static bool waits_for(const wanted *w, enum kvi_sst_wait part)
 {
     return w->wait == KVI_SST_WAIT_ALWAYS || w->wait >= part;
 }
 
-/* Lets the caller of a get leave its epoch. Called before the get does anything that may block:
- * using the file, or reporting damage to the application's log. */
+/* Lets the caller of a get leave its epoch (read-side critical section). Called before the get does
+ * anything that may block: using the file, or reporting damage to the application's log. */
 static void begin_io(kvi_sst_get_info *info)
 {
     if (!info->outside && info->before_io)
         info->before_io(info);
 }
 
-/* Reads a block of a mapped table. An uncompressed block that the cache does not want is not
+/* Reads a block of a mapped table. An uncompressed block that the cache does not admit is not
  * copied: then *out stays NULL, and *raw is its verified payload in the mapping. */
 static int block_in_place(const kvi_sst_table *t, const kvi_sst_place *p, kvi_sst_block **out,
                           kvi_slice *raw)
@@ -300,8 +302,8 @@ static int block_in_place(const kvi_sst_table *t, const kvi_sst_place *p, kvi_ss
     return err;
 }
 
-/* Like kvi_sst_table_block(), for a get. If the block is used in the file's mapping, *out stays
- * NULL and *raw is its payload. */
+/* Like kvi_sst_table_block(), for a get. If the block is read in place from the file's memory
+ * mapping, *out stays NULL and *raw is its payload. */
 static int get_block(const kvi_sst_table *t, const kvi_sst_place *p, const wanted *w,
                      kvi_sst_get_info *info, kvi_sst_block **out, kvi_slice *raw)
 {
@@ -389,9 +391,9 @@ static enum kvi_sst_read filter_reading(const wanted *w, bool mostly_found)
     return reading(w->wait != KVI_SST_WAIT_ALWAYS);
 }
 
-/* Asks the filter of a table whose filter is read on demand, in pieces. The get continues without
- * the filter if the piece is damaged, or if the piece is not cached and filter_reading() forbids a
- * read. */
+/* Checks the key against a Bloom filter that is read on demand, in pieces. The get continues
+ * without the filter if the piece is damaged, or if the piece is not cached and filter_reading()
+ * forbids a read. */
 static int ask_piece(const kvi_sst_table *t, const wanted *w, bool mostly_found,
                      kvi_sst_get_info *info)
 {

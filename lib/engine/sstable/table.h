@@ -1,7 +1,8 @@
 /*
  * An open SSTable. It is immutable and may be read by any thread. Data blocks are read through the
- * cache. A table that is open whole keeps its index, filter and meta block in memory, charged as
- * KVI_BUDGET_TABLE. One that is open in pieces keeps only the meta block (table_pieces.h).
+ * cache. A table that was opened as a whole keeps its index, filter and meta block in memory,
+ * charged as KVI_BUDGET_TABLE. One that is open in pieces keeps only the meta block
+ * (table_pieces.h).
  *
  * 1. The caller that opened the table owns it. Readers ensure that it is not closed while they use
  *    it (the engine's references or epochs).
@@ -37,14 +38,15 @@ void kvi_sst_table_prefetch_tail(kvi_os_file *file, uint64_t file_size);
 size_t kvi_sst_table_prefetch_parts(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_no,
                                     size_t whole_max);
 /** Opens a table for which kvi_sst_table_open() has returned KV_ECORRUPT. The parts that can still
- *  be found are read like those of any table, and reads of the others return KV_ECORRUPT. recorded:
- *  the known number of entries, smallest and largest key. The table's meta block is not read. */
+ *  be found are read like those of any table, and reads of the others return KV_ECORRUPT.
+ *  `recorded` supplies the table's number of entries, and its smallest and largest key. The table's
+ *  meta block is not read. */
 int kvi_sst_table_open_damaged(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_no,
                                const kvi_sst_built *recorded, kvi_sst_table **out) KVI_NODISCARD;
 /** Tries to map the file of a table from kvi_sst_table_open_within(), before other threads use it.
- *  From then on, the mapping serves reads of a single short data block, or a single short piece of
- *  the index or the filter, that may enter the cache. A reader that must not wait does not use the
- *  mapping. A read from the mapping can raise SIGBUS (os/fs.h). */
+ *  From then on, a read uses the mapping if its result may enter the cache, and if it reads a
+ *  single short data block or a single short piece of the index or the filter. A reader that must
+ *  not wait does not use the mapping. A read from the mapping can raise SIGBUS (os/fs.h). */
 void kvi_sst_table_map(kvi_sst_table *t);
 /** Starts to measure the decompression cost of the table. Whenever a reader decompresses a small
  *  data block with Huffman codes, the block's stored length is added to *bytes. Readers that bypass
@@ -70,7 +72,7 @@ const char *kvi_sst_key_text(const kvi_sst_env *ctx, kvi_slice key, char out[KVI
 /** Appends the range of affected keys to the thread's error detail for err. Returns err. */
 int kvi_sst_append_key_range(const kvi_sst_env *ctx, kvi_slice from, kvi_slice upto, int err);
 
-/** Returns the number of bytes that the table was charged for when it was opened. */
+/** Returns the number of bytes that were charged to the memory budget when the table was opened. */
 size_t kvi_sst_table_memory(const kvi_sst_table *t);
 
 /** Returns whether the table keeps its whole index and filter in memory, but could be reopened to
@@ -87,11 +89,14 @@ typedef struct kvi_sst_meta {
     kvi_slice smallest, largest;
     kvi_sst_expiry expiry;
     bool loose;
-    kvi_slice index_pieces, filter_pieces; /* directories of the pieces; empty if there are none */
+    /* The directories that list the pieces of the index and of the filter; empty if not
+     * partitioned. */
+    kvi_slice index_pieces, filter_pieces;
 } kvi_sst_meta;
 const kvi_sst_meta *kvi_sst_table_meta(const kvi_sst_table *t);
-/** Reads `expiry` and `loose` (compressed less, for faster reads) from the meta block of a file,
- *  without opening the table. file is borrowed. The other fields of *out are 0. */
+/** Reads `expiry` and the flag `loose` (the table is compressed less, for faster reads) from the
+ *  meta block of a file, without opening the table. file is borrowed. The other fields of *out are
+ *  0. */
 int kvi_sst_meta_read(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_no,
                       kvi_sst_meta *out) KVI_NODISCARD;
 
@@ -109,21 +114,23 @@ int kvi_sst_table_blocks_before(const kvi_sst_table *t, kvi_slice key, uint32_t 
 enum kvi_sst_wait {
     KVI_SST_WAIT_ALWAYS,
     KVI_SST_WAIT_NEVER,
-    KVI_SST_WAIT_NO_FILE, /* does not even ask the page cache, and prefetches nothing */
-    /* A thread that may block can repeat a get in these stages. Each waits for more of the
-     * table. */
-    KVI_SST_WAIT_LATER,  /* waits for nothing yet */
+    KVI_SST_WAIT_NO_FILE, /* does not even read from the OS page cache, and prefetches nothing */
+    /* A thread that may block can repeat a get with the following modes in turn. Each mode waits
+     * for more of the table to be read from disk. */
+    KVI_SST_WAIT_LATER,  /* this stage does not wait for the disk yet */
     KVI_SST_WAIT_FILTER, /* waits for the piece of the filter */
     KVI_SST_WAIT_INDEX,  /* waits for the piece of the index, and skips the filter */
     KVI_SST_WAIT_DATA    /* waits for the piece of the index, and for the data block */
 };
 
 typedef struct kvi_sst_get_info {
-    enum kvi_sst_wait missing; /* after KVI_AGAIN: the stage at which a retry makes progress */
+    /* after KVI_AGAIN: what a retry must be allowed to wait for, to make progress. */
+    enum kvi_sst_wait missing;
     bool filter_asked, filter_no;
     bool peeked; /* the block was in the cache; the cache has not counted the hit yet */
     /* Input; may be NULL. Called before the first use of the file. If the callback leaves the
-     * caller's epoch, the callback must keep the table open and set `outside`. */
+     * caller's memory reclamation epoch, the callback must keep the table open and set
+     * `outside`. */
     void (*before_io)(struct kvi_sst_get_info *self);
     bool outside; /* input: the caller is outside the epoch, so it needs a block reference */
 } kvi_sst_get_info;
@@ -132,8 +139,9 @@ typedef struct kvi_sst_found {
     bool found;
     bool owned; /* the caller owns a reference to block; otherwise the block is borrowed */
     uint64_t tag;
-    kvi_slice value;      /* points into block */
-    kvi_sst_block *block; /* NULL: the value is in the table's mapping, until the table is closed */
+    kvi_slice value; /* points into block */
+    /* NULL: the value is in the mapped file, and valid until the table is closed. */
+    kvi_sst_block *block;
 } kvi_sst_found;
 
 /** Finds the newest entry of key with tag <= max_tag. hash is the hash of key with the store's
@@ -151,7 +159,7 @@ bool kvi_sst_table_filter_has(const kvi_sst_table *t, uint64_t hash, bool memory
 #define KVI_SST_SCAN_AHEAD (64u << 10) /* the most bytes that a scan reads at once */
 
 /** Prefetches what a scan of a range reads first. Never waits. Returns false if the index is not in
- *  memory, so that only the index was requested. */
+ *  memory, in which case only the index was prefetched. */
 bool kvi_sst_table_prefetch(const kvi_sst_table *t, kvi_slice from, kvi_slice to, bool backward);
 
 /** How a cursor reads. CACHED: through the cache. BYPASS_CACHE: with large reads from the disk, for

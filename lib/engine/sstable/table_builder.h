@@ -52,7 +52,7 @@ void kvi_sst_builder_align_blocks(kvi_sst_builder *b);
 void kvi_sst_builder_mark_loose(kvi_sst_builder *b);
 /** Stops the compression of data blocks, from the current one on, or resumes it. */
 void kvi_sst_builder_pause_compression(kvi_sst_builder *b, bool paused);
-/** NULL is allowed. */
+/** Frees the builder. b may be NULL. */
 void kvi_sst_builder_free(kvi_sst_builder *b);
 
 /** Adds a copy of an entry. After an error only free may follow. KV_ETOOBIG: the entry is larger
@@ -71,33 +71,36 @@ typedef struct kvi_sst_packed {
 } kvi_sst_packed;
 
 /** Offers the stored block of an input table that contains the next entry, so that the builder need
- *  not compress the same data again. The block is borrowed until that entry is added. If the entry
- *  completes an identical block, the zstd frames are copied, unless the builder would compress
- *  better. */
+ *  not compress the same data again. The block is borrowed until that entry is added. If that entry
+ *  completes a block that is identical to the offered one, the offered zstd frames are copied,
+ *  unless the builder would compress better. */
 void kvi_sst_builder_reuse_next(kvi_sst_builder *b, kvi_sst_packed block);
 
-/** Assigns the next entry to a group, which is not 0. A data block, and an encrypted page, end
- *  where the group ends. So damage to the group cannot affect later entries or the filter. */
+/** Assigns the next entry to the group with the id `group`, which is not 0. When the group ends,
+ *  the builder also ends the data block and the encrypted page. So damage to the group cannot
+ *  affect later entries or the filter. */
 void kvi_sst_builder_group_next(kvi_sst_builder *b, uint8_t group);
 
-/** Returns whether any block was added to the cache. If the table is discarded, these blocks should
- *  be dropped. */
+/** Returns whether any block of the table was added to the block cache. If the table is discarded,
+ *  these blocks should be dropped. */
 bool kvi_sst_builder_has_cached(const kvi_sst_builder *b);
 
-/** A missing range: entries that were lost to damage. They sorted after all entries added so far,
- *  up to (upto, tag). */
+/** A missing range: entries that were lost to damage. In sort order, they come after all entries
+ *  added so far, and end at (upto, tag). */
 typedef struct kvi_sst_missing_range {
-    kvi_slice from; /* lower bound of their keys */
-    kvi_slice upto; /* upper bound from the index of the damaged table, together with tag */
+    kvi_slice from; /* lower bound of the lost keys */
+    /* (upto, tag) is the range's upper bound, taken from the index of the damaged table. */
+    kvi_slice upto;
     uint64_t tag;
-    uint64_t seq_min, seq_max; /* bounds of their sequence numbers */
-    /* Payload of a filter that contains all keys of the new table, including the lost ones. Empty:
-     * there is none, and the new table gets no filter. The filter must be the same for all missing
-     * ranges of a table, and is borrowed until finish. */
+    uint64_t seq_min, seq_max; /* bounds of the lost entries' sequence numbers */
+    /* Payload of a filter that contains all keys of the new table, including the lost ones. If it
+     * is empty, there is no such filter, and the new table gets no filter. The filter must be the
+     * same for all missing ranges of a table, and is borrowed until finish. */
     kvi_slice filter;
 } kvi_sst_missing_range;
 
-/** Adds a missing range, which counts as one entry. Reads of it will return KV_ECORRUPT. */
+/** Adds a placeholder for a range of lost keys, which counts as one entry. Reads of it will return
+ *  KV_ECORRUPT. */
 int kvi_sst_builder_add_missing_range(kvi_sst_builder *b, const kvi_sst_missing_range *lost)
     KVI_NODISCARD;
 

@@ -10,12 +10,13 @@
 #include "system/base/check.h"
 
 /* A failed attempt to compress a block costs more than all other work for it. So after
- * FAILURES_TRIED failures in a row a block is stored without an attempt, and each further failure
- * doubles the number of such blocks, up to 2^UNTRIED_BITS. */
+ * FAILURES_TRIED failures in a row, compression is skipped for one block. Each further failure
+ * doubles the number of skipped blocks, up to 2^UNTRIED_BITS. */
 #define FAILURES_TRIED 8u
 #define UNTRIED_BITS   6u
 
-#define WRITE_BUDGET_PART 128u /* at most 1 / this of the budget is buffered before a write */
+/* At most 1 / WRITE_BUDGET_PART of the memory budget is buffered before a write. */
+#define WRITE_BUDGET_PART 128u
 
 static int write_on(void *builder, const uint8_t *data, size_t len)
 {
@@ -39,7 +40,8 @@ int kvi_sst_builder_write_out(kvi_sst_builder *b)
     return err;
 }
 
-/* Sets *at to the location of the block that was appended to out, and begins at offset. */
+/* Sets *at to the location of the block that was just appended to b->out. The block begins at
+ * `offset`. */
 static int end_block(kvi_sst_builder *b, uint64_t offset, kvi_sst_handle *at)
 {
     size_t part = b->ctx->budget->limit / WRITE_BUDGET_PART;
@@ -114,7 +116,7 @@ static int put_reused(kvi_sst_builder *b, kvi_sst_handle *at)
     return end_block(b, b->written + start, at);
 }
 
-/* Adds the data block at `closed` to the cache if there is space. */
+/* Adds the data block that was just finished (b->closed) to the block cache if there is space. */
 static void keep_block(kvi_sst_builder *b, kvi_slice raw)
 {
     const kvi_sst_env *ctx = b->ctx;

@@ -24,22 +24,25 @@ struct kvi_sst_builder {
     kvi_buf smallest;
     kvi_buf last_key;
     uint64_t last_tag;
-    uint64_t written; /* bytes of the file before those in out */
-    /* A finished data block without an index entry; len is 0 if there is none. */
+    uint64_t written; /* bytes written to the file so far; those in `out` come next */
+    /* A finished data block whose index entry is not written yet; len is 0 if there is none. */
     kvi_sst_handle closed;
     kvi_sst_built built;
     kvi_sst_expiry_count expiry;
-    bool incomplete;           /* the table has missing ranges; only `filter` knows their keys */
-    kvi_slice filter;          /* borrowed; see kvi_sst_missing_range */
-    kvi_sst_packed reusable;   /* see kvi_sst_builder_reuse_next(); without frames: none */
-    bool keep;                 /* add the current data block to the cache */
-    bool kept;                 /* some block was added to the cache */
-    bool aligns;               /* see kvi_sst_builder_align_blocks() */
-    uint8_t group, next_group; /* groups of the last entry and the next one; 0: none */
-    uint32_t incompressible;   /* data blocks in a row that zstd has not made smaller */
-    uint32_t untried;          /* data blocks that still skip compression */
-    uint32_t *series; /* passes `incompressible` on to the next table; NULL: there is none */
-    bool ended;       /* finished or failed; only free may follow */
+    /* The table has missing ranges; the lost keys are known only through `filter`. */
+    bool incomplete;
+    kvi_slice filter; /* borrowed; see kvi_sst_missing_range */
+    /* Compressed block for kvi_sst_builder_reuse_next(); unset if it has no frames. */
+    kvi_sst_packed reusable;
+    bool keep;   /* add the current data block to the cache */
+    bool kept;   /* some block was added to the cache */
+    bool aligns; /* see kvi_sst_builder_align_blocks() */
+    /* The group numbers of the last added entry and of the next entry; 0: no group. */
+    uint8_t group, next_group;
+    uint32_t incompressible; /* data blocks in a row that zstd has not made smaller */
+    uint32_t untried;        /* number of further data blocks for which compression is not tried */
+    uint32_t *series;        /* passes `incompressible` on to the next table; NULL: there is none */
+    bool ended;              /* finished or failed; only free may follow */
 };
 
 /** Returns the bytes that are left in the last page of the data block, if it is written now without
@@ -55,14 +58,14 @@ static inline size_t kvi_sst_builder_left_in_page(const kvi_sst_builder *b)
 
 /** Writes the buffered blocks to the file. */
 int kvi_sst_builder_write_out(kvi_sst_builder *b) KVI_NODISCARD;
-/** Appends a block to the file and sets *at to its location. If level compresses, raw must not be
- *  in b->scratch. */
+/** Appends a block to the file and sets *at to its location. If `level` selects a compression, raw
+ *  must not be in b->scratch. */
 int kvi_sst_builder_put_block(kvi_sst_builder *b, enum kvi_sst_block_kind kind, int level,
                               kvi_slice raw, kvi_sst_handle *at) KVI_NODISCARD;
-/** Ends the data block. If it is `aligned`, it is padded so that it ends with its page. */
+/** Ends the data block. If `aligned` is set, pads the block so that it ends at a page boundary. */
 int kvi_sst_builder_close_block(kvi_sst_builder *b, bool aligned) KVI_NODISCARD;
-/** Ends a data block whose last entry was added without its huge value. Writes that value from the
- *  caller's memory, without a copy. */
+/** Ends a data block whose last entry has a huge value, which was left out when the entry was
+ *  added. Writes that value from the caller's memory, without a copy. */
 int kvi_sst_builder_close_with(kvi_sst_builder *b, kvi_slice value) KVI_NODISCARD;
 
 #endif

@@ -18,13 +18,14 @@
 #include "system/base/error.h"
 #include "system/os/prefetch.h"
 
-#define REST_PART 256u /* a cursor is heavy if it holds more than 1 / REST_PART of the budget */
+/* A cursor counts as KVI_CURSOR_HEAVY if its block takes more than 1 / REST_PART of the budget. */
+#define REST_PART 256u
 
 /* After ROW_MIN consecutive cache misses, the cursor reads ahead 1.5 times the bytes that it has
  * passed, up to ROW_AHEAD at once. It starts only while background work and iterators use less than
- * 1 / AHEAD_PART of the budget. A cursor with an upper bound wastes nothing and is soon closed. So
- * such a cursor reads ahead from its first block on, while background work and iterators use less
- * than 1 / BOUNDED_PART of the budget. */
+ * 1 / AHEAD_PART of the budget. A cursor with an upper bound reads nothing beyond that bound, and
+ * is soon closed. So such a cursor reads ahead from its first block on, while background work and
+ * iterators use less than 1 / BOUNDED_PART of the budget. */
 #define ROW_MIN      2u
 #define ROW_AHEAD    KVI_SST_SCAN_AHEAD
 #define AHEAD_PART   32u
@@ -42,7 +43,7 @@ typedef struct table_cursor {
     bool unreadable;        /* reading ahead has failed once */
     uint64_t peeked;        /* number of blocks that were in the cache */
     kvi_sst_readahead bulk; /* for KVI_SST_BYPASS_CACHE, and for reading ahead */
-    kvi_buf key;            /* key of the current entry while the cursor rests */
+    kvi_buf key;            /* key of the current entry while the cursor has released its block */
 } table_cursor;
 
 static table_cursor *self(kvi_cursor *c)
@@ -85,8 +86,8 @@ static void prefetch_bytes(const void *from, size_t len)
         KVI_PREFETCH((const uint8_t *)from + at);
 }
 
-/* Prefetches the beginning of the next block if a slot points to it. The block may have been freed,
- * so it must not be read. */
+/* Prefetches the beginning of the next block if the index caches a pointer to that block. The block
+ * may have been freed, so it must not be read. */
 static void prefetch_next(const table_cursor *tc)
 {
     const kvi_sst_index *index = &tc->find.t->index;
@@ -149,8 +150,8 @@ static int read_on(table_cursor *tc, kvi_sst_block **out)
     return err;
 }
 
-/* Returns the current block with a reference if it is in the cache. Takes no lock if the block has
- * a slot. */
+/* Returns the current block with a reference if it is in the cache. Takes no lock if the table's
+ * index has a slot that can point directly to the cached block. */
 static kvi_sst_block *from_cache(const table_cursor *tc)
 {
     const kvi_sst_table *t = tc->find.t;
@@ -183,8 +184,8 @@ static int fetch(table_cursor *tc, kvi_sst_block **out)
 }
 
 /* Returns whether the cursor holds a block that takes a large part of the budget. A read-ahead
- * buffer of up to twice the usual size does not count. That size is meant for merges, and a cursor
- * that released the buffer would have to refill it for each entry. */
+ * buffer of up to twice the usual size does not count. Merges use buffers of that size, and a
+ * cursor that released the buffer would have to refill it for each entry. */
 static bool is_heavy(const table_cursor *tc)
 {
     size_t holds = tc->bulk.charged + (tc->block ? tc->block->charged : 0);
@@ -356,10 +357,12 @@ static int op_wake(kvi_cursor *c, bool forward)
     err = load(tc);
     if (!err)
         err = blame_data(tc, kvi_sst_block_cursor_seek(&tc->data, kvi_buf_slice(&tc->key), tag));
-    /* With KVI_SST_SKIP_DAMAGED, a block that was damaged while the cursor rested is skipped. */
+    /* With KVI_SST_SKIP_DAMAGED, a block that was damaged while the cursor had released it is
+     * skipped. */
     if (!err && tc->loaded.len == 0)
         return cross(tc, forward);
-    KVI_ASSERT(err || (c->valid && c->tag == tag)); /* the block is intact, so it is unchanged */
+    /* An intact block has the same entry as before. */
+    KVI_ASSERT(err || (c->valid && c->tag == tag));
     return err;
 }
 
@@ -367,7 +370,7 @@ static kvi_sst_block *op_hold(kvi_cursor *c)
 {
     table_cursor *tc = self(c);
 
-    KVI_ASSERT(c->valid && tc->block); /* never called with KVI_SST_BYPASS_CACHE */
+    KVI_ASSERT(c->valid && tc->block); /* a KVI_SST_BYPASS_CACHE cursor never gets here */
     kvi_sst_block_ref(tc->block);
     return tc->block;
 }

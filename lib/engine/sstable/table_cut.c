@@ -53,7 +53,7 @@ int kvi_sst_cut_filter(kvi_sst_cut *c, uint64_t offset, kvi_slice payload)
     return err;
 }
 
-/* The index block while it is appended to a buffer. */
+/* The state of cutting the index block into pieces, while that block is appended to a buffer. */
 typedef struct cutting {
     kvi_sst_cut *c;
     kvi_sst_layout index;
@@ -79,7 +79,8 @@ static int store(cutting *k, uint32_t from, uint32_t to)
     return kvi_sst_compress_frame(k->c->ctx->codec, k->level, raw, k->out);
 }
 
-/* Appends the piece with the entries [first, end), and adds it to the directory. */
+/* Appends one piece of the index, with the index entries [first, end), and adds it to the directory
+ * of pieces. */
 static int put_piece(cutting *k, uint32_t first, uint32_t end, const kvi_sst_entry *last)
 {
     uint32_t from = entry_at(&k->index, first), to = entry_at(&k->index, end);

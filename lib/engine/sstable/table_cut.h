@@ -13,7 +13,7 @@
 #include "engine/sstable/block.h"
 #include "engine/sstable/block_builder.h"
 
-/* The index and the filter of a table with fewer data blocks are not partitioned, because the
+/* If a table has fewer data blocks than this, its index and filter are not partitioned, because the
  * directories of their pieces would be as large as the index. */
 #define KVI_SST_CUT_BLOCKS_MIN 4u
 
@@ -21,16 +21,18 @@ typedef struct kvi_sst_cut {
     const kvi_sst_env *ctx;
     uint64_t file_no;
     uint32_t block_size;
-    kvi_sst_block_builder index; /* the directory of the index */
-    kvi_buf filter;              /* the directory of the filter */
+    kvi_sst_block_builder index; /* the directory that lists the pieces of the index */
+    kvi_buf filter;              /* the directory that locates the filter's pieces */
 } kvi_sst_cut;
 
-/** mem allocates the directories, and outlives c. */
+/** Initializes c. `mem` allocates the directories of the index and filter pieces, and must outlive
+ *  c. */
 void kvi_sst_cut_init(kvi_sst_cut *c, const kvi_sst_env *ctx, const kvi_mem *mem, uint64_t file_no,
                       uint32_t block_size);
 void kvi_sst_cut_deinit(kvi_sst_cut *c);
 
-/** Builds the directory of a valid filter, whose block begins at this offset of the file. */
+/** Builds the directory that lists the pieces of a valid Bloom filter. The filter's block begins at
+ *  this offset of the file. */
 int kvi_sst_cut_filter(kvi_sst_cut *c, uint64_t offset, kvi_slice payload) KVI_NODISCARD;
 
 /** Appends the stored index block to out, and builds its directory. raw is its valid payload. The

@@ -25,7 +25,7 @@ typedef struct kvi_sst_env {
     kvi_epoch *epoch;     /* for readers that access cached blocks without a reference */
     uint64_t store_seed;  /* derived from the store's identity; binds checksums to the store */
     uint64_t filter_seed; /* secret; for the key hashes of filters */
-    bool columns;         /* new tables have format 2 */
+    bool columns;         /* new tables use format 2, which can store data blocks in columns */
     bool ignore_filters;  /* the filter seed was lost, so reads do not use the filters */
     bool map_files;       /* the engine maps the tables that it opens for reads */
     bool always_in_place; /* for tests: gets never copy a mapped block into the cache */
@@ -39,17 +39,17 @@ typedef struct kvi_sst_env {
      * epoch, while no lock of this module is held. Must keep the thread's error detail. NULL: not
      * reported. */
     void (*damaged)(void *user, uint64_t file_no);
-    /* Called when a count of kvi_sst_table_count_decoding() reaches its limit, under the same
-     * conditions as `damaged`. */
+    /* Called when a table's blocks have been decoded so often that kvi_sst_table_count_decoding()
+     * reaches its limit. The rules for the callback `damaged` apply. */
     void (*decoded_often)(void *user);
-    /* Returns the length of a key's internal prefix, which error details omit. NULL: keys have
-     * none. */
+    /* Returns the length of a key's internal prefix, which error details omit. If this pointer is
+     * NULL, keys have no such prefix. */
     size_t (*internal_prefix_len)(kvi_slice key);
     void *user;
     const kvi_crypt *crypt; /* NULL: the store was opened without a key */
 } kvi_sst_env;
 
-/** Returns the seed of the store for the checksums of one table. */
+/** Returns the store's checksum seed as it applies to the table file_no. */
 static inline uint64_t kvi_sst_store_seed(const kvi_sst_env *env, uint64_t file_no)
 {
     return env->crypt ? env->store_seed ^ kvi_crypt_seed_mask(env->crypt, file_no)

@@ -112,8 +112,8 @@ static int seek_in_pieces(kvi_sst_finder *f, kvi_slice key, uint64_t tag)
     return to_block_of(f, piece_no, f->first + p.at);
 }
 
-/* Moves to the block that contains the byte at offset. The directory has no offsets of data blocks,
- * so the search reads the pieces that it tries. */
+/* Moves to the block that contains the byte at offset. The directory of the index's pieces has no
+ * offsets of data blocks, so the binary search must read each piece that it tries. */
 static int to_offset_in_pieces(kvi_sst_finder *f, uint64_t offset)
 {
     uint32_t low = 0, high = f->t->pieces->directory.count;
@@ -235,7 +235,7 @@ int kvi_sst_finder_report(const kvi_sst_finder *f, int err)
     if (f->piece_no > 0)
         from = kvi_sst_pieces_describe(t, f->piece_no - 1).last.key;
     upto = kvi_sst_pieces_describe(t, f->piece_no).last.key;
-    if (f->piece) { /* its entries give a narrower range */
+    if (f->piece) { /* the index piece is loaded, and its entries give a narrower key range */
         uint32_t i = f->place.block - f->first;
 
         if (i > 0 && kvi_sst_layout_entry(&f->entries, i - 1, &e))

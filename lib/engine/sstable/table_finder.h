@@ -1,6 +1,6 @@
 /*
- * A position in the index of an open table, whole or in pieces. It gives the place of one data
- * block. Private to this folder. One thread.
+ * A position in the index of an open table, whether that index is loaded as a whole or in pieces.
+ * The position gives the location of one data block. Private to this folder. One thread.
  *
  * 1. A move returns KV_OK, KVI_AGAIN (only if `how` says so), or another error, which has been
  *    passed to kvi_sst_table_report_damage(). After KV_OK, `valid` says whether there is such a
@@ -21,7 +21,7 @@ typedef struct kvi_sst_finder {
     kvi_sst_place place;
     /* If the index is in pieces: the current piece, which describes the blocks [first, end). */
     uint32_t piece_no, first, end;
-    kvi_sst_block *piece; /* referenced, or NULL */
+    kvi_sst_block *piece; /* holds a reference; may be NULL */
     kvi_sst_layout entries;
 } kvi_sst_finder;
 

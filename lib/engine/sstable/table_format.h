@@ -80,7 +80,7 @@
 #include "system/base/base.h"
 
 #define KVI_SST_MAGIC       UINT32_C(0x74736b76) /* "vkst" */
-#define KVI_SST_FORMAT      2u                   /* the newest, and the first with columns */
+#define KVI_SST_FORMAT      2u /* the newest table format, and the first with columnar blocks */
 #define KVI_SST_TRAILER_LEN 16u
 #define KVI_SST_FOOTER_LEN  64u
 #define KVI_SST_LOST_LEN    (KVI_SST_TRAILER_LEN + 1u)
@@ -89,8 +89,10 @@
 /* Maximum length of an uncompressed payload in bytes. A value of 64 MiB with its key fits. */
 #define KVI_SST_BLOCK_MAX (UINT32_C(80) << 20)
 
-#define KVI_SST_COLUMNS_MAX    8192u /* bytes of columns, and of their payload */
-#define KVI_SST_DIFFERENCE_MAX 4u    /* longest key suffix that is stored as a difference */
+/* Size limit of a block in columnar form, and of the payload that it decodes to. */
+#define KVI_SST_COLUMNS_MAX    8192u
+/* Longest key suffix that is stored as a numeric difference from the previous key. */
+#define KVI_SST_DIFFERENCE_MAX 4u
 
 enum kvi_sst_block_kind {
     KVI_SST_DATA = 1,
@@ -109,18 +111,22 @@ enum kvi_sst_meta_id {
     KVI_SST_META_SEQ_MIN = 3,   /* u64 */
     KVI_SST_META_SEQ_MAX = 4,   /* u64 */
     KVI_SST_META_RAW_BYTES = 5, /* u64: total length of keys and values */
-    KVI_SST_META_SMALLEST = 6,  /* key */
+    KVI_SST_META_SMALLEST = 6,  /* the table's smallest key */
     KVI_SST_META_LARGEST = 7,   /* key */
     /* Absent in tables written by older versions. See expiry.h. */
     KVI_SST_META_STALE_MS = 8, /* u64 */
     KVI_SST_META_DEAD_MS = 9,  /* u64 */
-    /* Directories of pieces. Both are present, or neither. */
+    /* The lists of the pieces into which the index and the filter are divided. Both are present, or
+     * neither. */
     KVI_SST_META_INDEX_PIECES = 10,
     KVI_SST_META_FILTER_PIECES = 11,
-    KVI_SST_META_LOOSE = 12 /* empty; marks a table compressed less (lsm/COMPACTION.md) */
+    /* Has no value; marks a table with lighter compression, for faster reads
+     * (lsm/COMPACTION.md). */
+    KVI_SST_META_LOOSE = 12
 };
 
-/* Offsets in a value of the index's directory, and its length. */
+/* The index's directory has one value for each piece of the index. These are the offsets of that
+ * value's fields, and the value's length. */
 enum {
     KVI_SST_PIECE_END_BLOCK = 0,
     KVI_SST_PIECE_OFFSET = 4,
@@ -130,7 +136,7 @@ enum {
     KVI_SST_PIECE_LEN = 24
 };
 
-/* Offsets in the filter's directory. */
+/* Offsets of the fields in the directory that lists the filter's pieces. */
 enum {
     KVI_SST_FILTER_PIECES_LINES = 0,
     KVI_SST_FILTER_PIECES_PROBES = 4,

@@ -26,7 +26,7 @@ bool kvi_sst_index_value(kvi_slice value, uint64_t data_end, kvi_sst_handle *out
 }
 
 /* Returns the eight bytes of key after the first `skip` as a big-endian number, padded with zeros.
- * Of two keys with the same first `skip` bytes, the smaller never has the greater head. */
+ * Of two keys with the same first `skip` bytes, the smaller key never gives the greater number. */
 static uint64_t head_of(kvi_slice key, size_t skip)
 {
     const uint8_t *p = key.data;
@@ -81,7 +81,8 @@ static bool take_entries(kvi_sst_index *x, uint64_t data_end)
     return x->places[x->count].offset == data_end;
 }
 
-/* Returns the index of the first key that must have the common prefix. Key 0 may be exempt. */
+/* Returns the index of the first key that must have the keys' common prefix. If there are more than
+ * two keys, key 0 need not have it. */
 static uint32_t first_with_prefix(const kvi_sst_index *x)
 {
     return x->count > 2 ? 1 : 0;
@@ -141,7 +142,8 @@ void kvi_sst_index_deinit(kvi_sst_index *x, const kvi_sst_env *ctx)
 
 /* --- searching ---------------------------------------------------------------------------- */
 
-/* Returns the index of the first head from `from` on that is not less than head. */
+/* Searches x->heads (eight bytes of each key, as a number) from index `from` on. Returns the index
+ * of the first one that is >= head. */
 static uint32_t first_head(const kvi_sst_index *x, uint32_t from, uint64_t head)
 {
     const uint64_t *base = x->heads + from;
@@ -158,8 +160,8 @@ static uint32_t first_head(const kvi_sst_index *x, uint32_t from, uint64_t head)
     return (uint32_t)(base - x->heads) + (*base < head);
 }
 
-/* Searches the entries [low, high), which have the same head as key, for the first one at or after
- * (key, tag). Returns high if there is none. */
+/* Searches the entries [low, high), which have the same head (see head_of()) as `key`, for the
+ * first one at or after (key, tag). Returns high if there is none. */
 static uint32_t first_key(const kvi_sst_index *x, uint32_t low, uint32_t high, kvi_slice key,
                           uint64_t tag)
 {
@@ -184,7 +186,8 @@ uint32_t kvi_sst_index_search(const kvi_sst_index *x, kvi_slice key, uint64_t ta
     uint32_t low;
 
     KVI_ASSERT(x->count > 0);
-    if (order != 0 || begin < x->skip) /* the key sorts before or after all that have the prefix */
+    /* The key sorts before or after all index keys that have the shared prefix. */
+    if (order != 0 || begin < x->skip)
         return order > 0 ? x->count : first_key(x, 0, first_with_prefix(x), key, tag);
     head = head_of(key, x->skip);
     low = first_head(x, 0, head);

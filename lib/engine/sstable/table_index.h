@@ -4,10 +4,10 @@
  * completely verified, from the index block (table_format.h) when the table is opened.
  *
  * 1. An index entry sorts at or after every entry of its data block, and before every entry of the
- *    next block. Either its key is the block's last one and its tag that of the last entry, or its
- *    key lies between two user keys and its tag is 0, which sorts after every other tag. So the
- *    first index entry at or after (key, tag) belongs to the only block that may contain the
- *    result, even if the versions of one key fill several blocks.
+ *    next block. Either it has the key and tag of the block's last entry, or its key lies between
+ *    two user keys and its tag is 0, which sorts after every other tag. So the first index entry at
+ *    or after (key, tag) belongs to the only block that may contain the result, even if the
+ *    versions of one key fill several blocks.
  * 2. Heads: for each key, the eight bytes after the common prefix of the keys are stored as a
  *    number in an array. So a search touches few cache lines, and compares keys only if their heads
  *    are equal.
@@ -30,10 +30,10 @@ typedef struct kvi_sst_block_location {
 
 typedef struct kvi_sst_index {
     uint32_t count;  /* number of data blocks */
-    bool incomplete; /* the table has missing ranges */
+    bool incomplete; /* the table has missing ranges: keys that were lost to damage */
     uint32_t skip;   /* length of the prefix that all keys after the first share */
     const uint8_t *prefix;
-    /* Has one more entry than there are blocks, for the end of the last one. */
+    /* The location of each data block. One extra entry marks the end of the last block. */
     kvi_sst_block_location *places;
     uint64_t *heads; /* stored after the places, in the same allocation */
     kvi_sst_layout layout;

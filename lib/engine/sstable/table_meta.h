@@ -8,11 +8,13 @@
 
 struct kvi_sst_built; /* table_builder.h */
 
-/** Sets out to the payload of the meta block. cut has the directories of pieces, or is NULL. */
+/** Sets out to the payload of the meta block. `cut` has the directories of the index and filter
+ *  pieces, or is NULL. */
 int kvi_sst_encode_meta(const struct kvi_sst_built *built, kvi_sst_cut *cut, kvi_buf *out)
     KVI_NODISCARD;
 
-/** Appends the footer to out. It will be at this offset of the file. */
+/** Appends the footer to out. `offset` is the position in the file where the footer will be
+ *  written. */
 int kvi_sst_encode_footer(const kvi_sst_env *ctx, uint64_t file_no, uint64_t offset,
                           kvi_sst_handle index, kvi_sst_handle filter, kvi_sst_handle meta,
                           kvi_buf *out) KVI_NODISCARD;

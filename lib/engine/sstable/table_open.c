@@ -1,6 +1,6 @@
 /*
- * Opens and closes a table (table.h): an intact one whole or in pieces, a damaged one by an index
- * that is rebuilt.
+ * Opens and closes a table (table.h). The index of an intact table is loaded as a whole or in
+ * pieces. The index of a damaged table is rebuilt.
  */
 #include "engine/sstable/block_cache.h"
 #include "engine/sstable/table_pieces.h"
@@ -19,15 +19,15 @@ static int make_index(kvi_sst_table *t)
     return err == KV_ECORRUPT ? kvi_sst_table_bad_index(t) : err;
 }
 
-/* Frees the table, except its file and its substitute, the second instance with a rebuilt index
- * (table_pieces.h). */
+/* Frees the table, but not its file or its substitute. The substitute is a second instance of the
+ * table, with a rebuilt index (table_pieces.h). */
 static void release(kvi_sst_table *t)
 {
     for (uint32_t i = 0; i < t->index.count; i++) {
         kvi_sst_block_location *place = &t->index.places[i];
 
-        /* Acquire: if the cache has just cleared the slot, that happens before the slot is
-         * freed. */
+        /* The load has acquire order: if the cache has just cleared the slot, the cache's store
+         * must happen before this thread frees the slot. */
         if (atomic_load_explicit(&place->slot.block, memory_order_acquire))
             kvi_sst_cache_detach(t->ctx->cache, t->file_no, place->offset, &place->slot);
     }
@@ -58,8 +58,8 @@ static int read_parts(kvi_sst_table *t, size_t whole_max)
     return err;
 }
 
-/* Opens a table. For a damaged one, `left` has its recorded properties, and the index is rebuilt.
- * For an intact one, left is NULL. */
+/* Opens a table. For a damaged table, `left` has the table's properties as recorded earlier, and
+ * the index is rebuilt. For an intact table, left is NULL. */
 static int open_table(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_no,
                       const kvi_sst_built *left, size_t whole_max, kvi_sst_table **out)
 {
@@ -78,7 +78,7 @@ static int open_table(const kvi_sst_env *ctx, kvi_os_file *file, uint64_t file_n
         return err;
     }
     KVI_ASSERT((t->index.count > 0 || t->pieces) && (left || t->meta_block));
-    /* Report missing ranges immediately, not only when they are read. */
+    /* Report lost key ranges as damage immediately, not only when they are read. */
     if (t->index.incomplete || left)
         (void)kvi_sst_table_report_damage(t, KV_ECORRUPT);
     *out = t;
@@ -111,8 +111,8 @@ size_t kvi_sst_table_prefetch_parts(const kvi_sst_env *ctx, kvi_os_file *file, u
 
     if (kvi_sst_table_read_footer(&t, &f) != KV_OK)
         return 0;
-    /* The stored size of the filter and the index. Both are larger in memory, so the open may still
-     * decide not to load them although they are prefetched here. */
+    /* `whole` is the size of the filter and the index on disk. Both are larger in memory, so the
+     * open may still decide not to load them after this prefetch. */
     whole = f.meta.offset - t.data_end;
     if (whole > whole_max)
         whole = 0;

@@ -89,7 +89,8 @@ int kvi_sst_table_read_footer(kvi_sst_table *t, kvi_sst_parts *out)
 
 /* --- the meta block ----------------------------------------------------------------------- */
 
-/* Returns the field for a number in the meta block, or NULL for other ids. */
+/* Returns the field of m for the meta block's numeric property `id`, or NULL if id is no such
+ * property. */
 static uint64_t *meta_number(kvi_sst_meta *m, uint32_t id)
 {
     switch (id) {
@@ -108,7 +109,8 @@ static uint64_t *meta_number(kvi_sst_meta *m, uint32_t id)
     }
 }
 
-/* Returns the field for a time in the meta block, or NULL for other ids. */
+/* Returns the field of m for the meta block's time property `id`, or NULL if id is no such
+ * property. */
 static int64_t *meta_time(kvi_sst_meta *m, uint32_t id)
 {
     if (id == KVI_SST_META_STALE_MS)

@@ -38,8 +38,8 @@ static size_t head_len(const kvi_sst_piece *p)
     return KVI_SST_PAYLOAD_HEAD + (size_t)(p->end - p->first) * KVI_SST_SLOT_LEN;
 }
 
-/* Returns whether the piece lies within the index block after `before`, and has possible
- * lengths. */
+/* Returns whether the index piece p lies within the index block, follows the piece `before`, and
+ * has plausible lengths. */
 static bool piece_fits(const kvi_sst_piece *p, const kvi_sst_piece *before, kvi_sst_handle index)
 {
     if (p->end <= p->first || p->raw_len / KVI_SST_ENTRY_MIN < p->end - p->first ||
@@ -53,7 +53,7 @@ static bool piece_fits(const kvi_sst_piece *p, const kvi_sst_piece *before, kvi_
     return p->offset + stored_len(p) <= index.offset + index.len - KVI_SST_TRAILER_LEN;
 }
 
-/* Returns false if the directory of the index is malformed. */
+/* Parses the directory that lists the pieces of the index. Returns false if it is malformed. */
 static bool take_index(kvi_sst_pieces *x, kvi_slice directory, kvi_sst_handle index)
 {
     /* Memory that a whole index needs for each data block, beside the block's entry. */
@@ -80,7 +80,7 @@ static bool take_index(kvi_sst_pieces *x, kvi_slice directory, kvi_sst_handle in
     return bytes <= KVI_SST_BLOCK_MAX;
 }
 
-/* Returns false if the directory of the filter is malformed. */
+/* Parses the directory that lists the pieces of the filter. Returns false if it is malformed. */
 static bool take_filter(kvi_sst_pieces *x, kvi_slice directory, kvi_sst_handle filter)
 {
     const uint8_t *head = directory.data;
@@ -149,8 +149,8 @@ uint32_t kvi_sst_pieces_search(const kvi_sst_table *t, kvi_slice key, uint64_t t
     return p.at;
 }
 
-/* Returns the file offset of a piece. Those of the index are numbered first, then those of the
- * filter. */
+/* Returns the file offset of a piece of the index or filter. The index pieces have the lower
+ * numbers, and the filter pieces follow. */
 static uint64_t offset_of(const kvi_sst_table *t, uint32_t piece)
 {
     const kvi_sst_pieces *x = t->pieces;
@@ -168,7 +168,8 @@ void kvi_sst_pieces_close(kvi_sst_table *t)
     if (!x)
         return;
     for (uint32_t i = 0; i < x->directory.count + x->filter_count; i++)
-        /* Acquire: if the cache has just cleared the slot, that happens before it is freed. */
+        /* The acquire load ensures that if the cache has just cleared the slot, its store happens
+         * before the slot's memory is freed. */
         if (atomic_load_explicit(&x->slots[i].block, memory_order_acquire))
             kvi_sst_cache_detach(t->ctx->cache, t->file_no, offset_of(t, i), &x->slots[i]);
     kvi_budget_release(t->ctx->budget, KVI_BUDGET_TABLE, x->bytes);
@@ -242,8 +243,8 @@ static const uint8_t *skip_entry(const uint8_t *p, const uint8_t *end, kvi_slice
     return p;
 }
 
-/* Writes the header and the slots before the entries of a piece. Returns false if the entries are
- * malformed. */
+/* Writes the header and the slot array in front of the entries of an index piece. Returns false if
+ * the entries are malformed. */
 static bool add_slots(kvi_sst_block *b, const kvi_sst_piece *piece)
 {
     const uint8_t *p = b->data + head_len(piece), *end = b->data + b->len;
@@ -323,7 +324,8 @@ static int read_piece(const kvi_sst_table *t, uint32_t piece, enum kvi_sst_read 
     return KV_OK;
 }
 
-/* Returns a piece with a reference. If its slot points to it, takes no lock. */
+/* Returns a piece of the table's index or filter, with a reference for the caller. Takes no lock if
+ * the piece's slot already points to the cached piece. */
 static int fetch(const kvi_sst_table *t, uint32_t piece, enum kvi_sst_read how, kvi_sst_block **out)
 {
     kvi_sst_slot *slot = &t->pieces->slots[piece];
@@ -375,8 +377,8 @@ int kvi_sst_pieces_ask_filter(const kvi_sst_table *t, uint64_t hash, enum kvi_ss
 
 /* --- verifying ---------------------------------------------------------------------------- */
 
-/* Returns whether the piece has the same entries as the whole index, and the directory leads to the
- * piece for each of them. */
+/* Returns whether the piece has the same entries as the whole index, and a lookup of each entry in
+ * the directory of pieces finds this piece. */
 static bool equals_index(const kvi_sst_table *t, uint32_t piece, const kvi_sst_block *b)
 {
     const kvi_sst_piece p = kvi_sst_pieces_describe(t, piece);
@@ -400,7 +402,8 @@ static bool equals_index(const kvi_sst_table *t, uint32_t piece, const kvi_sst_b
 int kvi_sst_pieces_verify(const kvi_sst_table *t)
 {
     const kvi_sst_pieces *x = t->pieces;
-    /* The pieces and the whole filter share their bytes, so only the parameters can differ. */
+    /* The filter's pieces are the same bytes in the file as the whole filter, so only the filter's
+     * parameters can differ. */
     bool same =
         x->filter_count == 0 || (x->lines == t->bloom.line_count && x->probes == t->bloom.probes);
 

@@ -26,7 +26,8 @@ enum kvi_sst_gap {
  * lacks causes its own disk request, whereas a system call reads all pages at once. */
 #define KVI_SST_MAPPED_MAX 16384u
 
-/* Limit of the data that one reader prefetches. Its transfer takes about as long as a seek. */
+/* Limit of the data that one reader prefetches. Reading this much takes a disk about as long as one
+ * seek. */
 #define KVI_SST_PREFETCH_MAX (UINT64_C(1) << 20)
 
 /** What a reader does if a piece of the index or the filter is not in the cache. */
@@ -34,7 +35,7 @@ enum kvi_sst_read {
     KVI_SST_READ_CACHED,   /* reads the piece, and offers it to the cache */
     KVI_SST_READ_UNCACHED, /* reads the piece, and does not cache it */
     KVI_SST_READ_AT_ONCE,  /* like CACHED, but returns KVI_AGAIN instead of waiting for the disk */
-    KVI_SST_READ_NOTHING   /* returns KVI_AGAIN */
+    KVI_SST_READ_NOTHING   /* reads nothing, and returns KVI_AGAIN */
 };
 
 typedef struct kvi_sst_pieces kvi_sst_pieces;
@@ -44,16 +45,17 @@ struct kvi_sst_table {
     kvi_os_file *file; /* owned */
     uint64_t file_no;
     uint64_t data_end;       /* data blocks end here */
-    kvi_sst_handle index_at; /* for error details */
+    kvi_sst_handle index_at; /* location of the index block, for error messages */
     kvi_sst_block *index_block;
     /* Borrows index_block. Set only by kvi_sst_table_open() and kvi_sst_table_rebuild_index(). */
     kvi_sst_index index;
     kvi_sst_block *filter; /* NULL: the table has no filter */
     kvi_sst_block *meta_block;
     kvi_sst_bloom bloom;
-    kvi_sst_meta meta; /* borrows meta_block */
+    kvi_sst_meta meta; /* points into meta_block */
     uint8_t *gaps;     /* kvi_sst_gap for each block, if the index was rebuilt; otherwise NULL */
-    /* NULL: the table is open whole. Otherwise it has no index_block, index and filter. */
+    /* Set if the index and the filter are read in pieces on demand; index_block, index and filter
+     * are then unused. NULL: the whole index and filter are in memory. */
     kvi_sst_pieces *pieces;
     const struct kvi_os_map_ops *mapping; /* NULL: the file is read only by system calls */
     _Atomic uint64_t *decoded;            /* see kvi_sst_table_count_decoding(); may be NULL */
@@ -73,10 +75,11 @@ static inline const uint8_t *kvi_sst_table_mapped(const kvi_sst_table *t, uint64
 typedef struct kvi_sst_place {
     uint32_t block;
     kvi_sst_handle at;
-    kvi_sst_slot *slot; /* NULL if the table is open in pieces */
+    /* Points to the cached block; NULL if the table's index is loaded in pieces. */
+    kvi_sst_slot *slot;
 } kvi_sst_place;
 
-/** Returns the location of a data block. The table must be open whole. */
+/** Returns the location of a data block. The table's whole index must be in memory. */
 static inline kvi_sst_place kvi_sst_table_place(const kvi_sst_table *t, uint32_t block)
 {
     return (kvi_sst_place){block, kvi_sst_index_handle(&t->index, block),
@@ -98,21 +101,22 @@ int kvi_sst_table_read_index(kvi_sst_table *t, kvi_sst_handle at) KVI_NODISCARD;
 int kvi_sst_table_read_filter(kvi_sst_table *t, kvi_sst_handle at) KVI_NODISCARD;
 void kvi_sst_table_release_parts(kvi_sst_table *t);
 
-/** Opens a damaged table, in place of reading its footer, meta block, index and filter. Sets the
- *  index, data_end, and the filter if it is intact. If the footer or the index is damaged, searches
- *  the file for blocks and builds an index of them. Bytes without a block become gaps, and reading
- *  them returns KV_ECORRUPT. recorded: the known number of entries, smallest and largest key. */
+/** Opens a damaged table. Call it instead of the functions that read the footer, meta block, index
+ *  and filter. Sets the index, data_end, and the filter if it is intact. If the footer or the index
+ *  is damaged, searches the file for blocks and builds an index of them. Bytes that belong to no
+ *  block become gaps, and reading them returns KV_ECORRUPT. recorded: the known number of entries,
+ *  smallest and largest key. */
 int kvi_sst_table_rebuild_index(kvi_sst_table *t, const kvi_sst_built *recorded) KVI_NODISCARD;
 
-/** Reports a table that is open in pieces as damaged, and returns its substitute: a second instance
- *  with a rebuilt index (table_pieces.h). The table owns the substitute. */
+/** Reports a table whose index is loaded in pieces as damaged, and returns its substitute: a second
+ *  instance with a rebuilt index (table_pieces.h). The table owns the substitute. */
 int kvi_sst_table_substitute(const kvi_sst_table *t, const kvi_sst_table **out) KVI_NODISCARD;
 
 /** Returns whether this thread may prefetch. The application's thread in kv_step() may not, because
  *  a prefetch can block. */
 bool kvi_sst_table_may_hint(const kvi_sst_table *t);
 
-/** Reads bytes from the system's page cache. That costs less than to hand the read to another
+/** Reads bytes from the system's page cache. That costs less than handing the read to another
  *  thread. If the bytes are not in the page cache, returns false, and prefetches them if
  *  kvi_sst_table_may_hint() allows it. */
 bool kvi_sst_table_read_at_once(const kvi_sst_table *t, uint64_t offset, uint8_t *to, size_t len);
@@ -130,7 +134,7 @@ int kvi_sst_table_block(const kvi_sst_table *t, const kvi_sst_place *p, bool mem
                         kvi_sst_readahead *ahead, kvi_sst_block **out) KVI_NODISCARD;
 
 /** Reads a data block from the disk, and does not add it to the cache. The caller gets the only
- *  reference. ahead: as for kvi_sst_table_block(). */
+ *  reference. `ahead` has the same meaning as in kvi_sst_table_block(). */
 int kvi_sst_table_block_once(const kvi_sst_table *t, const kvi_sst_place *p,
                              kvi_sst_readahead *ahead, kvi_sst_block **out) KVI_NODISCARD;
 

@@ -14,10 +14,10 @@
 
 struct kvi_sst_readahead {
     const kvi_sst_table *t;
-    uint32_t ahead;    /* bytes that it reads at once, unless a block is larger */
+    uint32_t ahead;    /* size of one read ahead, in bytes, unless a block is larger */
     uint64_t until;    /* file offset beyond which it does not read ahead */
     uint64_t chunk_at; /* file offset of the chunk */
-    kvi_buf chunk;     /* bytes as stored */
+    kvi_buf chunk;     /* the bytes that were read ahead, as stored in the file */
     kvi_buf unpacked;
     kvi_slice packed; /* the zstd frames of `unpacked`, if the chunk still has them */
     size_t charged;
@@ -28,17 +28,18 @@ struct kvi_sst_readahead {
 };
 
 /** Initializes the reader. `most` limits the bytes that are read at once; the store's memory budget
- *  limits them too. Background work passes UINT32_MAX. Such work allocates many large buffers on
- *  different worker threads, so kvi_sst_readahead_deinit() then returns the buffers' pages to the
- *  operating system. */
+ *  limits them too. Background work passes UINT32_MAX as `most`. Such work allocates many large
+ *  buffers on different worker threads, so kvi_sst_readahead_deinit() then returns the buffers'
+ *  pages to the operating system. */
 void kvi_sst_readahead_init(kvi_sst_readahead *b, const kvi_sst_table *t, uint32_t most);
 void kvi_sst_readahead_deinit(kvi_sst_readahead *b);
 
 /** Switches to another table of the same store and keeps the buffers. */
 void kvi_sst_readahead_set_table(kvi_sst_readahead *b, const kvi_sst_table *t);
 
-/** Notes that the block is about to be read, through this buffer or not. After a step backwards,
- *  prefetches the blocks before it, because the system reads ahead only forwards. */
+/** Notes that the block is about to be read, through this buffer or not. If the cursor is moving
+ *  backwards, prefetches the blocks before this one, because the system reads ahead only
+ *  forwards. */
 void kvi_sst_readahead_note(kvi_sst_readahead *b, kvi_sst_handle at, bool backwards);
 
 /** Returns whether the block at `at` was read already, together with an earlier one. */

@@ -23,7 +23,7 @@ typedef struct kvi_sst_table_salvage {
 } kvi_sst_table_salvage;
 
 typedef struct kvi_sst_fence {
-    kvi_slice key; /* belongs to the salvage */
+    kvi_slice key; /* points into memory that the kvi_sst_table_salvage owns */
     uint64_t tag;
 } kvi_sst_fence;
 
@@ -41,11 +41,12 @@ static inline uint32_t kvi_sst_table_salvage_blocks(const kvi_sst_table_salvage 
 
 kvi_sst_fence kvi_sst_table_salvage_fence(const kvi_sst_table_salvage *s, uint32_t block);
 
-/** Reads a block and moves s->entries to its first entry. KV_ECORRUPT: the block is lost. Other
- *  errors, such as KV_EIO: a later attempt may succeed. After an error s->entries is empty. */
+/** Reads a block and moves s->entries to its first entry. KV_ECORRUPT: the block is damaged for
+ *  good. Other errors, such as KV_EIO: a later attempt may succeed. After an error s->entries is
+ *  empty. */
 int kvi_sst_table_salvage_read(kvi_sst_table_salvage *s, uint32_t block) KVI_NODISCARD;
 
-/** Returns whether the block stands for entries that were already lost when the table was
+/** Returns whether the block is a placeholder for entries that were already lost when the table was
  *  written. */
 bool kvi_sst_table_salvage_is_lost(const kvi_sst_table_salvage *s, uint32_t block);
 

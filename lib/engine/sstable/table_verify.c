@@ -16,12 +16,12 @@ typedef struct walk {
     kvi_sst_table t; /* the parts read so far; borrows the file */
     kvi_sst_verify_result *out;
     bool has_meta, has_filter, has_index;
-    bool whole; /* every entry so far was read, so the totals can be compared */
+    bool whole; /* every entry so far was read, so the totals can be compared with the meta block */
 
     kvi_sst_readahead bulk;
     kvi_sst_block_cursor index, data;
     uint64_t next_at; /* required offset of the next block, if next_known */
-    bool next_known;  /* the last index entry was valid */
+    bool next_known;  /* next_at is known, because the last index entry was valid */
     kvi_buf fence;    /* key of the last index entry; later entries must sort after it */
     uint64_t fence_tag;
     bool fenced;            /* an index entry was read */
@@ -53,7 +53,8 @@ static void count_block(walk *w, uint64_t len)
 
 /* --- the entries of a block --------------------------------------------------------------- */
 
-/* Returns the fault of the current entry of w->data, or NULL. */
+/* Returns a text that says what is wrong with the current entry of w->data, or NULL if nothing
+ * is. */
 static const char *entry_fault(const walk *w)
 {
     const kvi_cursor *c = &w->data.c;
@@ -98,7 +99,8 @@ static int take_entry(walk *w)
     return KV_OK;
 }
 
-/* Returns whether a search finds the current entry by its slot. */
+/* Returns whether the current entry's slot in the block header matches its key, so that a search
+ * finds the entry. */
 static bool has_its_slot(const kvi_sst_block_cursor *bc, kvi_slice first)
 {
     const kvi_sst_layout *l = &bc->layout;
@@ -259,8 +261,8 @@ static int note_difference(walk *w, const kvi_sst_built *a, const kvi_sst_built 
         kvi_error_set(KV_ECORRUPT, "table %06" PRIu64 ".sst: %s (%s)", w->t.file_no, fault, what));
 }
 
-/* Compares the entries with the meta block, and the meta block with what was recorded. Skips a
- * comparison if one side is not available. */
+/* Compares the entries with the meta block, and the meta block with `recorded`, the table's
+ * description in the manifest. Skips a comparison if one side is not available. */
 static int check_accounts(walk *w, const kvi_sst_built *recorded, uint64_t plain_size)
 {
     uint64_t file_size = kvi_crypt_file_stored_size(w->t.ctx->crypt, w->t.file_no, plain_size);

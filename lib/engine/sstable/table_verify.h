@@ -28,8 +28,9 @@ typedef struct kvi_sst_verify_result {
     char first[KVI_ERROR_DETAIL_MAX]; /* the error detail of the first problem */
 } kvi_sst_verify_result;
 
-/** Records err, with the thread's error detail, as a problem and returns KV_OK. KV_OK, KV_ENOMEM
- *  and KV_EMFILE are returned unchanged, because they say nothing about the disk. */
+/** Records err, with the thread's error detail, as a problem and returns KV_OK. If err is KV_OK,
+ *  KV_ENOMEM or KV_EMFILE, records nothing and returns err, because these codes say nothing about
+ *  the disk. */
 int kvi_sst_verify_result_add(kvi_sst_verify_result *f, int err) KVI_NODISCARD;
 
 /** Verifies a table file, and adds the totals and the problems to *out. file is borrowed.

@@ -32,14 +32,16 @@ struct kvi_lsm_compaction {
     kvi_lsm_output output;
     kvi_version_edit edit; /* removes the input, adds the outputs so far */
     kvi_buf last_key;      /* last key of the open output */
-    /* For each level: the files before this index end below all keys that are still to be
-     * merged. */
+    /* For each level: the files before this index contain only keys below all keys that are still
+     * to be merged. */
     uint32_t beneath_at[KVI_LSM_LEVELS];
-    uint64_t cover;    /* when a table is split: bytes of the next level under the open output */
-    uint32_t cover_at; /* first file of the next level that `cover` does not include yet */
+    /* When a table is split: bytes of the next level that the current output table overlaps. */
+    uint64_t cover;
+    /* Index of the first file in the next level that `cover` does not include yet. */
+    uint32_t cover_at;
     uint64_t read_entries, expected_entries;
-    /* Estimated entries of the input below level 0 that overwrite nothing. They are divided among
-     * the outputs. */
+    /* Estimated number of input entries from below level 0 that overwrite no older entry. This
+     * number is divided among the output tables. */
     uint64_t new_keys;
     uint64_t level0_bytes;   /* size of the input from level 0, without compression */
     uint64_t reported_bytes; /* part of level0_bytes that was reported to the write throttling */
@@ -48,11 +50,11 @@ struct kvi_lsm_compaction {
 
 /** Chooses and begins a compaction. Sets *out to NULL if there is nothing to compact now. */
 int kvi_lsm_compaction_begin(kvi_lsm *l, struct kvi_lsm_compaction **out) KVI_NODISCARD;
-/** Does one step. Sets *done if the compaction is installed. */
+/** Does one step of the compaction. Sets *done once its output tables are installed. */
 int kvi_lsm_compaction_continue(struct kvi_lsm_compaction *c, bool *done) KVI_NODISCARD;
-/** Reports to the write throttling how fast level 0 is compacted. `done` is the merged share of the
- *  input, out of KVI_LSM_THROTTLE_TABLE_PARTS. KVI_LSM_THROTTLE_TABLE_PARTS itself means that the
- *  input tables are gone. */
+/** Reports to the write throttling how fast level 0 is compacted. `done` is the fraction of the
+ *  input that is merged, on a scale from 0 to KVI_LSM_THROTTLE_TABLE_PARTS. The maximum means that
+ *  the input tables are gone. */
 void kvi_lsm_compaction_report(struct kvi_lsm_compaction *c, uint64_t done);
 /** Frees c, which may be NULL, and deletes the tables that it has not installed. */
 void kvi_lsm_compaction_free(struct kvi_lsm_compaction *c);

@@ -53,7 +53,7 @@ static void compaction_done(kvi_lsm *l)
         l->level0_max_inputs < atomic_load(&l->level0_count) ? 2 * l->level0_max_inputs : 0;
 }
 
-/** Handles a failed compaction, of which nothing took effect and nothing is left. */
+/** Handles a failed compaction. The compaction has had no effect, and is already cleaned up. */
 static void compaction_failed(kvi_lsm *l, int err)
 {
     bool again = err == KV_EMFILE && can_need_fewer(l);
@@ -70,7 +70,8 @@ static void compaction_failed(kvi_lsm *l, int err)
         kvi_os_log(&l->env, KV_LOG_ERROR, "compaction-failed",
                    kvi_log_text("error", kvi_error_detail()));
     if (again || (kvi_sst_is_damage(err) && atomic_load(&l->damage.fresh))) {
-        kvi_lsm_task_request(&l->compact_task); /* the retry needs fewer files, or avoids damage */
+        /* The retry opens fewer files, or avoids the damaged table. */
+        kvi_lsm_task_request(&l->compact_task);
         return;
     }
     kvi_lsm_fail_stalled(l, err);
@@ -78,8 +79,8 @@ static void compaction_failed(kvi_lsm *l, int err)
     kvi_lsm_garbage_failed(l);
 }
 
-/** Returns whether replaced tables await their deletion, on an executor that asks for short slices.
- *  Each deletion then takes a slice of its own. */
+/** Returns true if the executor asks for work in short time slices, and replaced tables wait to be
+ *  deleted. Each deletion then takes a slice of its own. */
 static bool has_obsolete_tables(kvi_lsm *l)
 {
     if (!kvi_lsm_sliced(l))
@@ -117,7 +118,7 @@ static bool advance(kvi_lsm *l)
     if (r == KV_OK && !done) {
         kvi_lsm_compaction_report(
             c, kvi_min_u64(c->read_entries * PARTS / (c->expected_entries + 1),
-                           PARTS - 1)); /* a damaged table may have extra entries */
+                           PARTS - 1)); /* a damaged table may have more entries than expected */
         return true;
     }
     if (done) {
@@ -170,13 +171,15 @@ void kvi_lsm_compact_before_close(kvi_lsm *l, bool begun)
                (owes && (begun || atomic_load(&l->level0_count) >= l->shape.level0_compact));
 
     /* If the disk limits the number of files, the last flush has used up a file, so a compaction
-     * must free one again (disk_space.h, 15). */
+     * must reduce the number of files again (disk_space.h, 15). */
     l->caught_up &= !lacks_files;
     if (l->caught_up || l->read_only || l->ephemeral)
         return;
-    if (l->conversion.overdue) /* the last flushes may have abandoned a rewrite for a new secret */
+    /* The last flushes may have abandoned the re-encryption of a table with a new secret. */
+    if (l->conversion.overdue)
         l->conversion.due_ns = 0;
-    kvi_lsm_flush_abandon(l); /* the flush's version would keep replaced tables on the disk */
+    /* An unfinished flush pins an old set of tables, so replaced ones would stay on disk. */
+    kvi_lsm_flush_abandon(l);
     while (due) {
         if (kvi_lsm_is_broken(l) ||
             (!l->compaction && kvi_lsm_compaction_begin(l, &l->compaction) < 0))

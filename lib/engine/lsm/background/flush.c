@@ -22,12 +22,13 @@
 #include "system/base/check.h"
 #include "system/base/hash.h"
 
-#define PACE_BYTES     (64u << 10) /* bytes between two checks whether writers wait for the flush */
-/* A burst of writes counts as continuing if writers had to wait for the previous flush, and fill 1
- * / this of a memtable during the present flush. */
+/* Bytes flushed between two checks of whether writers are waiting for the flush. */
+#define PACE_BYTES     (64u << 10)
+/* A burst of writes counts as continuing if writers had to wait for the previous flush, and write
+ * at least a memtable's size divided by this number during the present flush. */
 #define BURST_PART     4u
-/* Compression never pauses for entries smaller than this many bytes, because it is fast enough to
- * keep up with puts of such entries. */
+/* A flush never pauses compression for entries smaller than this many bytes, because compression
+ * keeps up with puts of such entries. */
 #define SMALL_ENTRY    64u
 /* A disk is slow if it writes fewer than this many bytes per second. On a slow disk, the fastest
  * compression takes less time than writing the bytes that it saves. */
@@ -46,21 +47,22 @@ static bool in_any_level(void *version, kvi_slice key)
     return overlaps_any_level(version, key, key);
 }
 
-/** A table of level 0 that is built from a memtable, one slice at a time. */
+/** A table of level 0 that is built from a memtable, in short steps. */
 typedef struct table_build {
     kvi_cursor *input;
     kvi_lsm_retention retention;
-    kvi_lsm_output output; /* opened for the first entry that is kept */
+    kvi_lsm_output output; /* opened only when the first entry has to be written */
     kvi_lsm_overwrites garbage;
     bool alone;    /* no other table overlaps this one, as when keys arrive in order */
     bool caches;   /* the table's blocks also go into the block cache */
     bool recovers; /* recovery builds the table, so the open waits for it */
     bool late;     /* writers have had to wait for this flush */
     uint64_t unpaced_entries;
-    uint64_t unpaced; /* bytes of entries since the last check whether writers wait */
+    uint64_t unpaced; /* bytes of entries flushed since the last check for waiting writers */
 } table_build;
 
-/** Moves to the first entry, and sets b->alone. */
+/** Moves to the first entry, and sets b->alone if the new table will overlap no table of
+ *  `beneath`. */
 static int begin_input(table_build *b, const kvi_version *beneath)
 {
     kvi_cursor *c = b->input;
@@ -198,7 +200,7 @@ struct kvi_lsm_flushing {
     uint64_t begin_ns;
     table_build build;
     kvi_version_edit edit;
-    kvi_version_file *table; /* complete and synced, not in the edit yet */
+    kvi_version_file *table; /* the new table, complete and synced, but not yet added to `edit` */
     bool built;
     bool shrunk; /* kvi_lsm_log_shrink() was called for this flush */
 };
@@ -234,8 +236,8 @@ static void flushing_free(kvi_lsm *l, struct kvi_lsm_flushing *f)
     kvi_version_unref(f->version);
     atomic_store(&l->disk_space.flush_version, NULL);
     kvi_mem_free(l->mem, f);
-    /* Requested even after a failure, because on a full disk a compaction may have waited for this
-     * flush (disk_space.h, 8). */
+    /* Request the compaction task even after a failure, because on a full disk a compaction may
+     * have waited for this flush (disk_space.h, rule 8). */
     kvi_lsm_task_request(&l->compact_task);
 }
 
@@ -276,7 +278,8 @@ static int flushing_begin(kvi_lsm *l, struct kvi_lsm_flushing **out)
     return KV_OK;
 }
 
-/** Installs the table, if there is one, and removes the memtable from the view. */
+/** Adds the flushed table to the version, if the flush has produced one, and removes the memtable
+ *  from the view. */
 static int flushing_install(kvi_lsm *l, struct kvi_lsm_flushing *f)
 {
     uint64_t size = 0;
@@ -369,14 +372,15 @@ static int flush_some(kvi_lsm *l, bool *again)
     if (r == KV_OK && !done)
         return KV_OK;
     kvi_lsm_flush_abandon(l);
-    *again |= r == KV_EEXIST; /* another program has taken the table's name */
+    *again |= r == KV_EEXIST; /* another program has created a file with the table's name */
     if (r < 0)
         return *again ? KV_OK : r;
     kvi_lsm_disk_space_work_succeeded(l);
     return KV_OK;
 }
 
-/** Like flush_some(), and tries again while file descriptors or disk space can be freed for it. */
+/** Calls flush_some(). If that lacks file descriptors or disk space, frees some and tries again,
+ *  for as long as any can be freed. */
 static int flush_making_way(kvi_lsm *l, bool *again)
 {
     int r = flush_some(l, again);
@@ -436,7 +440,8 @@ void kvi_lsm_flush_run(void *lsm)
 static int wait_for_space(kvi_lsm *l, kvi_lsm_waiter *waiter, kvi_lsm_task *helper)
 {
     /* In a store in memory, a flush that fails wakes the waiter without an error
-     * (kvi_lsm_fail_stalled()). Waiting again would repeat that flush without end. */
+     * (kvi_lsm_fail_stalled()). So refuse here: waiting again would repeat that flush without
+     * end. */
     if (l->ephemeral && kvi_lsm_disk_space_in_backoff(l))
         return kvi_lsm_disk_space_refuse(l);
     return kvi_lsm_stall(l, waiter, helper);
@@ -461,7 +466,8 @@ static int rotate(kvi_lsm *l, kvi_lsm_waiter *waiter)
         return wait_for_space(l, waiter, &l->flush_task);
     if (kvi_lsm_await_readers(l))
         return wait_for_space(l, waiter, NULL);
-    /* Waits for a running compaction to free its buffers, which are large if its values are. */
+    /* Waits for a running compaction to free its buffers, which are large if it merges large
+     * values. */
     if (atomic_load(&l->disk_space.compacting) > 0)
         return wait_for_space(l, waiter, &l->clean_task);
     return kvi_lsm_rotate_pressed(l, 0);

@@ -17,17 +17,22 @@
 #include "system/base/check.h"
 
 #define INGEST_BYTES_MAX      ((size_t)4 << 20)
-#define INGEST_LEAST_DIVISOR  32u /* the smallest table has 1 / this of a usual ingestion's bytes */
-#define INGESTS_PER_S         4u  /* ingestions per second, if the write rate is limited */
+/* An ingested table has at least 1 / this of an ingestion's usual size. */
+#define INGEST_LEAST_DIVISOR  32u
+#define INGESTS_PER_S         4u /* ingestions per second, if the write rate is limited */
 #define INGEST_FLUSHES_MAX    3u
-#define INGEST_BOUNDS_SHORT   512u /* any table's first and last key may total this many bytes */
-#define INGEST_BOUNDS_DIVISOR 64u  /* a longer first and last key may take 1 / this of the table */
+/* A first and last key that total at most this many bytes are allowed in a table of any size. */
+#define INGEST_BOUNDS_SHORT   512u
+/* If longer than that, the two keys may take at most 1 / INGEST_BOUNDS_DIVISOR of the table's
+ * bytes. */
+#define INGEST_BOUNDS_DIVISOR 64u
 
 enum phase { PHASE_BEGIN, PHASE_LOOK_UP, PHASE_WRITE, PHASE_INSTALL, PHASE_DONE };
 
 typedef struct kvi_lsm_ingestion {
     kvi_lsm *lsm;
-    kvi_lsm_ingest_entry *entries; /* until the end, `taken` marks the entries to be written */
+    /* While the ingestion runs, `taken` marks the entries that it is going to write. */
+    kvi_lsm_ingest_entry *entries;
     uint32_t count;
     kvi_lsm_waiter *waiter;
     enum phase phase;
@@ -42,8 +47,8 @@ typedef struct kvi_lsm_ingestion {
     kvi_cursor *stored; /* cursor over all entries of `view` */
 
     kvi_lsm_output output;
-    uint32_t table_end; /* the entry after the last one of the open output */
-    uint32_t level;     /* level of the open output */
+    uint32_t table_end; /* index of the first entry that does not go into the open output table */
+    uint32_t level;     /* level of the table being written */
     kvi_version_edit edit;
 } ingestion;
 
@@ -125,8 +130,8 @@ static int flush_first(ingestion *g)
     return r;
 }
 
-/* Checks that twice the size of the entries is free beyond the reserve, because the reserve grows
- * with the tables. */
+/* Checks that the free disk space, minus the reserved space, is at least twice the size of the
+ * entries to ingest. The factor is needed because the reserved space grows with the tables. */
 static int check_space(const ingestion *g)
 {
     kvi_lsm_disk_space *space = &g->lsm->disk_space;
@@ -220,7 +225,7 @@ static int look_up_some(ingestion *g)
 
 /* --- writing tables ----------------------------------------------------------------------- */
 
-/* The keys of the next table, and the size of its entries. */
+/* The key range of the next table to write, and the size of its entries. */
 typedef struct table_place {
     kvi_slice smallest, largest;
     uint64_t bytes;
@@ -237,9 +242,9 @@ static bool is_worth_a_table(const kvi_lsm *l, const table_place *place)
            (bounds <= INGEST_BOUNDS_SHORT || place->bytes / INGEST_BOUNDS_DIVISOR >= bounds);
 }
 
-/* Opens a table for the entries from g->at on, up to the next `after_gap` or the size of a table.
- * The entry at g->at must be marked as `taken`. Leaves the entries out if they are too few, or if
- * each level has a table that overlaps them. */
+/* Opens a table for the entries from g->at on, up to the next entry marked `after_gap`, or until
+ * the table is full. The entry at g->at must be marked as `taken`. Does not ingest these entries if
+ * they are too few, or if each level has a table that overlaps them. */
 static int open_table(ingestion *g, uint32_t busy_level)
 {
     kvi_lsm *l = g->lsm;
@@ -293,7 +298,8 @@ static int close_table(ingestion *g)
 
     if (r < 0)
         return r;
-    atomic_store(&f->doomed, true); /* deleted unless it gets installed */
+    /* The table's file is deleted unless the table gets installed in a version. */
+    atomic_store(&f->doomed, true);
     kvi_lsm_count(&g->lsm->stats.flush_bytes, f->size);
     return kvi_version_edit_add(&g->edit, g->level, f);
 }

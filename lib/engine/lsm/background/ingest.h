@@ -8,11 +8,11 @@
  * 2. The caller writes none of the keys until the ingestion has ended. If it deletes a range
  *    meanwhile, the keys in that range may be deleted or not.
  * 3. The entries get the last sequence number that was flushed, because every later number must be
- *    in the log. So an ingestion is not ordered like a write (lsm.h, 2). Open snapshots and
+ *    in the log. So an ingestion is not ordered like a write (rule 2 in lsm.h). Open snapshots and
  *    iterators may see its keys, and it may survive a crash that loses earlier unsynced writes.
- * 4. All taken entries become readable at once, and are durable by then. After a crash either all
- *    of them are present, or none.
- * 5. An ingestion takes nothing if a step fails, or if it would use the reserve of disk space. The
+ * 4. All ingested entries become readable at once, and are durable by then. After a crash either
+ *    all of them are present, or none.
+ * 5. An ingestion stores nothing if a step fails, or if it would use the reserve of disk space. The
  *    caller then writes the entries in the usual way, and meets the same error there.
  * 6. The compaction task does the work, between the steps of its compactions. So nothing else
  *    changes the levels from 1 on, or removes a range tombstone, while an ingestion runs.
@@ -32,9 +32,10 @@ typedef struct kvi_lsm_ingest_entry {
     bool taken; /* out: the entry was ingested */
 } kvi_lsm_ingest_entry;
 
-/** The amounts of keys and values that suit an ingestion, in bytes. */
+/** Recommended total sizes of the keys and values in one ingestion, in bytes. */
 typedef struct kvi_lsm_ingest_sizes {
-    size_t least; /* adjacent entries with fewer bytes are not worth a file, and are left out */
+    /* A run of adjacent entries with fewer bytes is not worth a file, and is not ingested. */
+    size_t least;
     size_t usual;
 } kvi_lsm_ingest_sizes;
 
@@ -43,8 +44,8 @@ kvi_lsm_ingest_sizes kvi_lsm_ingest_sizes_of(const kvi_lsm *l);
 /** Starts to ingest count entries, at least 1, whose keys ascend strictly. The entries belong to
  *  the engine until the waiter is woken. The waiter gets KV_OK or an error; after an error no entry
  *  was taken. If that error has broken the engine, or left the manifest in doubt (doubt.h), the
- *  next session may have the entries nevertheless. If this call fails, with KV_ENOMEM or with
- *  KV_ENOTSUP for a store that is read-only, the waiter is not woken. */
+ *  entries may nevertheless be there after the store is reopened. If this call fails, with
+ *  KV_ENOMEM or with KV_ENOTSUP for a store that is read-only, the waiter is not woken. */
 int kvi_lsm_ingest(kvi_lsm *l, kvi_lsm_ingest_entry *entries, uint32_t count,
                    kvi_lsm_waiter *waiter) KVI_NODISCARD;
 

@@ -41,8 +41,8 @@ static void look_up(kvi_lsm_overwrites *g, kvi_lsm *l, kvi_version_file *older)
 {
     kvi_lsm_table *t;
 
-    /* If work is sliced, uses only tables that are open already, because opening one may take
-     * longer than a slice. */
+    /* If background work runs in short time slices, uses only tables that are open already, because
+     * opening one may take longer than a slice. */
     if (kvi_lsm_tables_get(&l->tables, older, kvi_lsm_sliced(l), &t) == KV_OK) {
         uint32_t kept = 0;
 

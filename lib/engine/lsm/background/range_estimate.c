@@ -5,7 +5,8 @@
 
 #include "engine/lsm/engine.h"
 
-/* Amounts of work, in the bytes that a compaction merges in the same time. */
+/* Amounts of work. Each is given as the number of bytes that a compaction could merge in the same
+ * time. */
 #define STEP_BYTES    (1u << 20)
 #define LOOKUP_BYTES  (4u << 10)
 #define COMPARE_BYTES 8u
@@ -31,9 +32,9 @@ static uint64_t points_within(const kvi_sst_table *table, const kvi_version_file
     return points;
 }
 
-/** Returns whether the tombstone hides the first entry in its range. The index cannot tell whether
- *  the entries are older than the tombstone, so without this check each session would rewrite the
- *  same tables again. */
+/** Returns whether the tombstone hides the table's first entry within the tombstone's range. The
+ *  table's index cannot tell whether the entries are older than the tombstone, so without this
+ *  check each session would rewrite the same tables again. */
 static bool hides_first_entry(kvi_sst_table *table, const kvi_range_tombstone *range)
 {
     kvi_cursor *c;
@@ -47,7 +48,8 @@ static bool hides_first_entry(kvi_sst_table *table, const kvi_range_tombstone *r
     return hides;
 }
 
-/** Adds a tombstone to the estimate of f. Returns the amount of work. */
+/** Adds a range tombstone to the estimate of how much of table f is hidden. Returns the amount of
+ *  work done. */
 static uint64_t add_tombstone(kvi_lsm *l, kvi_version_file *f, const kvi_range_tombstone *range)
 {
     kvi_lsm_table *t;

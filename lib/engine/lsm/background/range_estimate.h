@@ -1,6 +1,6 @@
 /*
- * Estimates how much of each table range tombstones hide from all readers, so that the policy can
- * judge a rewrite (policy.h). The result is in kvi_version_file.hidden.
+ * Estimates how much of each table is hidden from all readers by range tombstones, so that the
+ * compaction policy can rate a rewrite (policy.h). The result is in kvi_version_file.hidden.
  *
  * 1. A table has KVI_VERSION_FILE_POINTS points, spread evenly over its blocks. A tombstone marks
  *    the points in its range. So overlapping tombstones count once.
@@ -17,8 +17,8 @@
 #include "engine/lsm/policy/retention.h"
 #include "engine/manifest/version.h"
 
-/** Does a step of estimating how much of each table range tombstones hide. Returns whether the
- *  estimates of all tables of v are current. */
+/** Does one step of estimating, for each table, how much of it is hidden by range tombstones.
+ *  Returns whether the estimates of all tables of v are current. */
 bool kvi_lsm_ranges_estimate(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *readers);
 
 #endif

@@ -21,8 +21,8 @@
 #include "engine/lsm/policy/retention.h"
 #include "system/base/check.h"
 
-/* Every run checks all range tombstones while their number is at most this many times the limit of
- * one memtable. */
+/* While the store has at most this many times as many range tombstones as one memtable may hold,
+ * each pass checks all of them. */
 #define FEW_MEMTABLES 4u
 
 /* The range tombstones and the snapshots, which together decide whether entries are hidden. */
@@ -81,7 +81,8 @@ static void files_between(const kvi_version *v, uint32_t level, kvi_slice from, 
         ++*end;
 }
 
-/* Finds the next file, from (*level, *at) on, that is hidden. Returns false if there is none. */
+/* Finds the next file, from (*level, *at) on, whose entries are all hidden by range tombstones.
+ * Returns false if there is none. */
 static bool find_hidden(const kvi_version *v, const hiding *h, uint32_t *level, uint32_t *at)
 {
     kvi_slice from = h->set->edges[0], to = from;
@@ -111,7 +112,7 @@ typedef struct reclaim_scan {
     kvi_lsm *l;
     kvi_version *version; /* holds a reference */
     kvi_lsm_retention readers;
-    hiding flushed; /* uses the range tombstones of the version, not of the memtables */
+    hiding flushed; /* finds tables that flushed range tombstones hide; ignores the memtables */
     kvi_version_edit edit;
 } reclaim_scan;
 
@@ -126,7 +127,7 @@ static int drop_tables(reclaim_scan *t)
     return err;
 }
 
-/* Returns whether a table that is not removed may have entries that this tombstone hides. */
+/* Returns whether this range tombstone may hide entries in any table that remains. */
 static bool is_needed(const reclaim_scan *t, const kvi_range_tombstone *range)
 {
     const kvi_version *v = t->version;
@@ -170,15 +171,16 @@ static bool is_covered(const reclaim_scan *t, const kvi_range_tombstone *range)
     return false;
 }
 
-/* Returns how many of the oldest tombstones to check now. */
+/* Returns how many of the oldest range tombstones to check now. */
 static uint32_t count_due(reclaim_scan *t)
 {
     const kvi_range_tombstones *s = t->version->ranges;
     uint32_t count = kvi_range_tombstones_count(s), *checked = &t->l->ranges_checked;
     bool many = count > FEW_MEMTABLES * t->l->shape.ranges_memtable;
 
-    /* With many tombstones, checks only after the version has changed, because the task also runs
-     * for each timer and each end of a snapshot. */
+    /* If there are many range tombstones, check them only after the version has changed. The
+     * compaction task also runs for each timer and whenever a snapshot ends, which would be too
+     * often. */
     if (many && t->version->edits < t->l->ranges_check_edits && t->edit.remove_count == 0)
         return 0;
     if (count < *checked)
@@ -217,7 +219,8 @@ static void flush_for_ranges(reclaim_scan *t)
     if (worth && !kvi_lsm_is_broken(l)) {
         kvi_os_mutex_lock(&l->write_lock);
         if (l->active == view->mem && l->imm_count < KVI_LSM_IMM_MAX)
-            /* If the rotation lacks memory, the flush waits until the memtable is full. */
+            /* An error is harmless: without memory for a new memtable, the flush only happens
+             * later, when this memtable is full. */
             (void)!kvi_lsm_rotate(l, 0);
         kvi_os_mutex_unlock(&l->write_lock);
     }

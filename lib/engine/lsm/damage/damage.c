@@ -12,7 +12,8 @@
  * RETRY_INCOMPLETE_NS if its file is missing or incomplete. */
 #define RETRY_NS            KVI_MINUTE_NS
 #define RETRY_INCOMPLETE_NS (100 * KVI_MS_NS)
-/* Time until a repaired table checks again whether older snapshots still need it. */
+/* Pause between checks whether older snapshots still need a damaged table that has been
+ * repaired. */
 #define RETRY_SNAPSHOTS_NS  (250 * KVI_MS_NS)
 
 void kvi_lsm_damage_init(kvi_lsm_damage *d, kvi_os_jitter *jitter)
@@ -51,9 +52,9 @@ static void recount(kvi_lsm_damage *d)
     atomic_store(&d->recheck_ns, recheck_ns);
 }
 
-/** Finds the listed table with the lowest number above `after`. If `lost` is set, only tables with
- *  missing ranges that await their repair count. If it is not set, only the other tables count,
- *  which need work by the compaction task. */
+/** Finds the listed table with the lowest number above `after`. If `lost` is set, considers only
+ *  tables that have missing ranges and await their repair. Otherwise considers only the remaining
+ *  tables, which the compaction task has to process. */
 static bool next(kvi_lsm_damage *d, uint64_t after, bool lost, kvi_lsm_damaged *out)
 {
     bool any = false;
@@ -72,8 +73,8 @@ static bool next(kvi_lsm_damage *d, uint64_t after, bool lost, kvi_lsm_damaged *
     return any;
 }
 
-/** Replaces `table` in the list by the table `other`, in `state`. If other is 0, only removes
- *  it. */
+/** In the list of damaged tables, replaces `table` by the table `other` with the given state. If
+ *  `other` is 0, only removes `table`. */
 static void settle(kvi_lsm_damage *d, uint64_t table, uint64_t other,
                    enum kvi_lsm_damage_state state)
 {
@@ -83,7 +84,8 @@ static void settle(kvi_lsm_damage *d, uint64_t table, uint64_t other,
     x = find(d, table);
     KVI_ASSERT(x);
     *x = d->list[--d->count];
-    x = other ? find(d, other) : NULL; /* a reader may have listed `other` already */
+    /* A reader may have put `other` on the list of damaged tables already. */
+    x = other ? find(d, other) : NULL;
     if (other)
         *(x ? x : &d->list[d->count++]) = (kvi_lsm_damaged){.table = other, .state = state};
     recount(d);
@@ -114,7 +116,8 @@ void kvi_lsm_damage_report(void *lsm, uint64_t table)
     if (fresh)
         d->list[d->count++] = (kvi_lsm_damaged){.table = table, .state = KVI_LSM_DAMAGE_FOUND};
     kvi_os_mutex_unlock(&d->lock);
-    if (l->read_only) /* a read-only store repairs nothing; only checkpoints use the list */
+    /* A read-only store repairs nothing; only checkpoints use its list of damaged tables. */
+    if (l->read_only)
         return;
     if (fresh)
         atomic_store(&d->fresh, true);
@@ -129,8 +132,8 @@ bool kvi_lsm_damage_is_suspected(kvi_lsm_damage *d, const kvi_version_file *f)
     kvi_os_mutex_lock(&d->lock);
     listed = find(d, f->number) != NULL;
     kvi_os_mutex_unlock(&d->lock);
-    /* The flags `kept` and `incomplete` cover tables that have left the list, because a quarantine
-     * sets them before it takes the table off the list. */
+    /* The flags `kept` and `incomplete` identify damaged tables that are no longer on the list. A
+     * quarantine sets these flags before it takes the table off the list. */
     return listed || atomic_load(&f->kept) || atomic_load(&f->incomplete);
 }
 
@@ -149,9 +152,9 @@ static bool find_table(kvi_lsm_damage_work *w, uint64_t table)
     return false;
 }
 
-/** Records that handling a table failed, for lack of space or memory, or because of the disk.
- *  Compactions then avoid the table, and the first run of the compaction task after wait_ns tries
- *  again. */
+/** Records that the handling of a damaged table has failed, for lack of space or memory, or because
+ *  of the disk. Compactions then avoid the table, and the first run of the compaction task after
+ *  wait_ns tries again. */
 static void failed(kvi_lsm *l, const kvi_lsm_damage_work *w, int err, uint64_t wait_ns)
 {
     kvi_lsm_damaged *x;
@@ -175,7 +178,7 @@ static void failed(kvi_lsm *l, const kvi_lsm_damage_work *w, int err, uint64_t w
                    kvi_log_text("error", kvi_error_detail()));
 }
 
-/** Handles one table. Returns false if it has to be tried again. */
+/** Handles one damaged table. Returns false if the table has to be tried again. */
 static bool work_on(kvi_lsm *l, const kvi_lsm_damaged *x)
 {
     kvi_lsm_damage_work w = {
@@ -184,7 +187,7 @@ static bool work_on(kvi_lsm *l, const kvi_lsm_damaged *x)
     bool again = false;
     int err;
 
-    if (!find_table(&w, x->table)) { /* the table was compacted, or removed as a whole */
+    if (!find_table(&w, x->table)) { /* the table is gone: it was compacted or deleted */
         settle(&l->damage, x->table, 0, x->state);
         kvi_version_unref(w.version);
         return true;
@@ -212,8 +215,8 @@ static bool work_on(kvi_lsm *l, const kvi_lsm_damaged *x)
     return err == KV_OK;
 }
 
-/** Removes tables with missing ranges from the list if the version no longer has them, as after a
- *  range delete. */
+/** Removes a table with missing ranges from the list of damaged tables if the current version no
+ *  longer has it, for example after a range delete. */
 static void forget_gone(kvi_lsm *l)
 {
     kvi_lsm_damage_work w = {.l = l, .version = kvi_lsm_version_current(l)};
@@ -225,16 +228,16 @@ static void forget_gone(kvi_lsm *l)
     kvi_version_unref(w.version);
 }
 
-/** Returns whether it is too early for another attempt: on a failing disk, each may take
- *  seconds. */
+/** Returns whether it is too early for another attempt to process the damaged table. On a failing
+ *  disk, each attempt may take seconds. */
 static bool has_to_wait(const kvi_lsm *l, const kvi_lsm_damaged *x)
 {
     return kvi_os_mono_ns(l->env.clock) < x->retry_ns;
 }
 
-/** Returns whether a repaired table must stay for a snapshot from before the repair, to which the
- *  table's lost keys would otherwise seem absent. Updates the time of the next attempt, also in
- *  *x. */
+/** Returns whether a repaired table must be kept for a snapshot from before the repair. Without the
+ *  table, its lost keys would seem absent to that snapshot. Updates the time of the next attempt,
+ *  also in *x. */
 static bool stays_for_snapshot(kvi_lsm *l, kvi_lsm_damaged *x)
 {
     kvi_lsm_damaged *listed;
@@ -254,8 +257,8 @@ static bool stays_for_snapshot(kvi_lsm *l, kvi_lsm_damaged *x)
     return x->repaired_seq != 0;
 }
 
-/** Handles each listed table once. Returns whether some succeeded and others failed, so that
- *  another pass may help. */
+/** Handles each table on the list of damaged tables once. Returns whether some succeeded and others
+ *  failed, so that another pass may help. */
 static bool handle_all(kvi_lsm *l)
 {
     kvi_lsm_damaged x = {.table = 0};
@@ -280,7 +283,8 @@ void kvi_lsm_damage_process(kvi_lsm *l)
     atomic_store(&l->damage.fresh, false);
     if (atomic_load(&l->damage.lost) > 0)
         forget_gone(l);
-    while (handle_all(l)) /* repeats, because a damaged table may wait for one beneath it */
+    /* Repeat, because a damaged table may have to wait until one beneath it is handled. */
+    while (handle_all(l))
         ;
 }
 

@@ -21,12 +21,14 @@ typedef struct quarantine {
     bool open;            /* `left` is open */
     uint32_t first, last; /* first and last damaged block; `last` is inclusive */
     bool any;             /* there are damaged blocks */
-    bool fresh;           /* some damage is new, not a missing range of an earlier quarantine */
-    kvi_slice from, to;   /* first and last key of the table with missing ranges */
-    enum part part;       /* the part of the table that `output` is writing */
+    /* Some damage is new, rather than a key range that an earlier quarantine recorded as lost. */
+    bool fresh;
+    kvi_slice from, to; /* first and last key of the new table that will have missing ranges */
+    enum part part;     /* the part of the table that `output` is writing */
     kvi_lsm_output output;
     kvi_version_edit edit;
-    uint64_t incomplete; /* number of the table with missing ranges; 0: not written yet */
+    /* File number of the new table that marks the lost ranges; 0: not written yet. */
+    uint64_t incomplete;
 } quarantine;
 
 /* Returns whether a block whose read has failed with err counts as lost. A corrupt block is always
@@ -40,8 +42,8 @@ static bool is_lost(const quarantine *a, int err)
            (err == KV_EIO && l->traits.repairs_losses && a->w->rechecked && !kvi_lsm_is_broken(l));
 }
 
-/* Finds the damaged blocks. Fails for other errors, which do not tell whether a block is
- * damaged. */
+/* Finds the damaged blocks. If a read fails with an error other than damage, returns that error,
+ * because the block's state is then unknown. */
 static int find_damage(quarantine *a)
 {
     for (uint32_t i = 0; i < kvi_sst_table_salvage_blocks(&a->left); i++) {
@@ -59,8 +61,8 @@ static int find_damage(quarantine *a)
     return KV_OK;
 }
 
-/* Chooses the key range of the table with missing ranges. If any version of a key may be damaged,
- * all versions of that key go to this table. */
+/* Chooses the key range of the new table that will record the damaged part as missing. If any
+ * version of a key may be damaged, all versions of that key go to this table. */
 static void choose_range(quarantine *a)
 {
     const kvi_version_file *f = a->w->f;
@@ -78,7 +80,8 @@ static int close_output(quarantine *a)
 
     if (err)
         return err;
-    atomic_store(&f->doomed, true); /* deleted unless it gets installed */
+    /* The new table is deleted unless it gets installed in a version. */
+    atomic_store(&f->doomed, true);
     f->cleared_seq = a->w->f->cleared_seq;
     if (a->part == INCOMPLETE) {
         atomic_store(&f->incomplete, true);
@@ -87,7 +90,8 @@ static int close_output(quarantine *a)
     return kvi_version_edit_add(&a->edit, a->w->level, f);
 }
 
-/* Finishes the table of the previous part of the keys, and opens the output table for `part`. */
+/* Opens an output table for `part` of the key range, unless one is open. First finishes the output
+ * table of the previous part. */
 static int enter(quarantine *a, enum part part)
 {
     int err = KV_OK;
@@ -136,7 +140,7 @@ static int lose_block(quarantine *a, uint32_t block)
     return err ? err : kvi_sst_builder_add_missing_range(a->output.builder, &lost);
 }
 
-/* Records the whole table as lost: there is no file. */
+/* Records the table's whole key range as lost, because its file is missing. */
 static int lose_all(quarantine *a)
 {
     const kvi_version_file *f = a->w->f;
@@ -159,7 +163,8 @@ static int copy(quarantine *a)
         err = kvi_sst_table_salvage_read(&a->left, i);
         if (!err)
             err = copy_block(a);
-        else if (is_lost(a, err) && lost) /* damage outside the known range fails the copy */
+        else if (is_lost(a, err) && lost)
+            /* Only blocks known to be damaged may be dropped; other damage fails the copy. */
             err = lose_block(a, i);
     }
     return err || !a->output.lsm ? err : close_output(a);
@@ -188,7 +193,7 @@ static void log_quarantine(const quarantine *a)
 }
 
 /* Replaces the table by copies of its readable entries and a table with the missing ranges. If
- * `damaged` is set, the damage is new, so the old file is kept and reported. */
+ * `damaged` is set, the damage is newly found, so it is reported and the old file is kept. */
 static int replace(quarantine *a, bool damaged)
 {
     kvi_lsm *l = a->w->l;
@@ -231,8 +236,8 @@ static bool is_whole(const quarantine *a)
     return true;
 }
 
-/* Returns whether the table already has only missing ranges, from an earlier quarantine that this
- * session has just noticed. */
+/* Returns whether the table consists only of missing ranges. An earlier quarantine has then written
+ * it, and this session has only now noticed it. */
 static bool is_quarantined(const quarantine *a)
 {
     const kvi_version_file *f = a->w->f;
@@ -267,7 +272,7 @@ static int run_quarantine(quarantine *a)
         choose_range(a);
     if (is_quarantined(a)) {
         if (kvi_crypt_is_old(a->w->l->store.crypt, a->w->f->number))
-            return replace(a, false); /* no compaction can give this table the new secret */
+            return replace(a, false); /* no compaction can re-encrypt it with the new secret */
         a->incomplete = a->w->f->number;
         atomic_store(&a->w->f->incomplete, true);
         kvi_lsm_count(&a->w->l->damage.met, 1);

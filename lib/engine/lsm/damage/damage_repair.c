@@ -1,12 +1,13 @@
 /*
- * Removes a table with missing ranges, after the node has written their data again from other
- * replicas; see damage.h.
+ * Removes a table with missing ranges, after the node has fetched the data of these ranges from
+ * other replicas, and written it again; see damage.h.
  *
- * The readable entries of the table are copied. A get of a key in a missing range stops there with
- * an error, unless the key has a newer version. A key that has no newer version after the repair is
- * on no other replica: it was deleted, or the lost version was never acknowledged. Older versions
- * of the key, in this table or beneath, must not reappear. So a delete is written to hide them. The
- * sequence of that delete is above those of the older versions, and not above that of the lost one.
+ * The readable entries of the table are copied. A get of a key in a missing range stops at this
+ * table with an error, unless the key has a newer version. A key that has no newer version after
+ * the repair is on no other replica: it was deleted, or the lost version was never acknowledged.
+ * Older versions of the key, in this table or beneath, must not reappear. So a delete is written to
+ * hide them. The sequence of that delete is above those of the older versions, and not above that
+ * of the lost one.
  */
 #include "engine/lsm/damage.h"
 #include "engine/lsm/engine.h"
@@ -19,7 +20,7 @@
 typedef struct ending {
     kvi_lsm_damage_work *w;
     kvi_sst_table_salvage left;
-    bool fresh;          /* a further block of the table is damaged */
+    bool fresh;          /* the repair has met a damaged block that was not known to be lost */
     uint32_t block;      /* next block to read; left.entries is a cursor over the block before it */
     kvi_cursor *beneath; /* cursor over everything older than the table */
     kvi_buf key, value;  /* the current key, and a buffer for values that are not needed */
@@ -116,16 +117,16 @@ static bool is_on_key(const ending *e, const kvi_cursor *c)
 }
 
 /* Sets *hidden if the key's newest version may have been lost. Two conditions must hold for that.
- * The damaged table may have had a version that is newer than all readable versions in and beneath
- * the table, and no newer table has the key. Sets *seq to the sequence of the delete that replaces
- * the lost version. */
+ * First, the damaged table may have had a version that is newer than all readable versions in that
+ * table and in older ones. Second, no newer table has the key. Sets *seq to the sequence of the
+ * delete that replaces the lost version. */
 static int is_hidden(ending *e, uint64_t *seq, bool *hidden)
 {
     const kvi_version_file *f = e->w->f;
     uint64_t newest = 0;
     kvi_lsm_value v = {.seq = 0};
-    /* Reads at the highest sequence that the table can have: at a lower one, the index could lead
-     * past the lost version. */
+    /* Reads at the highest sequence that the table can have: at a lower sequence, the index search
+     * could skip the block that had the lost version. */
     const kvi_lsm_get g = {kvi_buf_slice(&e->key), f->seq_max, INT64_MIN, false};
     int err;
 

@@ -33,7 +33,7 @@ void kvi_lsm_file_obsolete(kvi_version_file *f, void *lsm)
 }
 
 /** Removes the table's blocks from the cache. An open table knows where its cached blocks are.
- *  Asking it needs a reference, because other threads may be closing the table. */
+ *  Asking the table requires a reference to it, because other threads may be closing the table. */
 static void uncache(kvi_lsm *l, kvi_version_file *f)
 {
     kvi_lsm_table *t;
@@ -65,7 +65,8 @@ static int delete_file(kvi_lsm *l, const kvi_version_file *f)
     return r;
 }
 
-/** Frees a file object that no version contains, and deletes its file if it is doomed. */
+/** Frees a file object that no version contains, and deletes its file if that is marked for
+ *  deletion (`doomed`). */
 static void clean_file(kvi_lsm *l, kvi_version_file *f)
 {
     bool doomed = atomic_load(&f->doomed);
@@ -74,7 +75,8 @@ static void clean_file(kvi_lsm *l, kvi_version_file *f)
     if (doomed)
         uncache(l, f);
     kvi_lsm_tables_forget(&l->tables, f);
-    if (doomed && !kvi_lsm_damage_keep_file(l, f)) /* a file that is kept still uses disk space */
+    /* A damaged file may be kept, and then frees no disk space. */
+    if (doomed && !kvi_lsm_damage_keep_file(l, f))
         r = delete_file(l, f);
     if (doomed && kvi_crypt_is_old(l->store.crypt, f->number))
         kvi_lsm_conversion_deleted(l, f->size, r);

@@ -58,7 +58,7 @@ static int read_all(kvi_sst_table *t)
     return r;
 }
 
-/** Returns false only if the kept file is known to be damaged. */
+/** Returns false only if the file, which was kept for inspection, is known to be damaged. */
 static bool may_be_intact(kvi_lsm *l, const char *name, uint64_t number)
 {
     kvi_sst_env env = l->sst;
@@ -86,7 +86,7 @@ void kvi_lsm_damage_drop_kept(kvi_lsm *l)
     kvi_dir_listing files;
 
     if (kvi_dir_listing_read(&files, l->mem, l->dir) < 0)
-        return; /* the next call tries again, while disk space is low */
+        return; /* the next call tries again, if disk space is still low */
     atomic_store(&l->damage.kept, 0);
     kvi_lsm_disk_space_sub(l, atomic_exchange(&l->damage.kept_bytes, 0));
     for (size_t i = 0; i < files.count; i++) {

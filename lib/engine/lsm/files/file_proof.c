@@ -19,7 +19,7 @@
 #define TRIES_MAX  64u /* limit of the checksums that are computed in the search for a block */
 
 /** Returns whether the first bytes of a table contain a data block of this store and this file. A
- *  compressed block does not store its length, so it is assumed to begin after the previous
+ *  compressed block does not store its length, so it is assumed to begin after the previous block's
  *  trailer. */
 static bool has_block(const uint8_t store_id[16], uint64_t number, const uint8_t *bytes, size_t len)
 {
@@ -49,9 +49,9 @@ static bool has_block(const uint8_t store_id[16], uint64_t number, const uint8_t
     return false;
 }
 
-/** Sets *own if the table has a footer or an encrypted page. Failing that, looks for a data block,
- *  because two kinds of tables may lack a footer: a damaged one, and one that libkv 0.1.0 was
- *  writing at a crash. */
+/** Sets *own, meaning that the file is this store's, if the table has a footer or an encrypted
+ *  page. Failing that, looks for a data block, because two kinds of tables may lack a footer: a
+ *  damaged one, and one that libkv 0.1.0 was writing at a crash. */
 static int prove_table(const kvi_lsm_prover *p, kvi_os_file *file, uint64_t number, uint64_t size,
                        bool *own)
 {

@@ -23,7 +23,8 @@ typedef struct kvi_lsm_prover {
 /** Sets *own to whether f is a regular file whose contents show that libkv wrote it, as the kind of
  *  file that its name says. On failure *own is false. */
 int kvi_lsm_file_prove(const kvi_lsm_prover *p, const kvi_dir_entry *f, bool *own) KVI_NODISCARD;
-/** Like kvi_lsm_file_prove(), for a file that was f and has been renamed to name. */
+/** Like kvi_lsm_file_prove(), for a file that was listed as f and has since been renamed to
+ *  `name`. */
 int kvi_lsm_file_prove_renamed(const kvi_lsm_prover *p, const kvi_dir_entry *f, const char *name,
                                bool *own) KVI_NODISCARD;
 

@@ -16,8 +16,8 @@
 #include "engine/manifest/file_names.h"
 #include "system/base/check.h"
 
-/** Clears `doomed` for the files that the edit adds, and sets it for those that it removes. A file
- *  that only moved to another level stays. */
+/** Clears the deletion flag `doomed` for the files that the edit adds, and sets it for those that
+ *  it removes. A file that only moved to another level stays. */
 static void settle_files(const kvi_version_edit *edit, const kvi_version *before)
 {
     for (uint32_t i = 0; i < edit->add_count; i++)
@@ -73,8 +73,8 @@ static void wake_flushed(kvi_lsm *l)
 }
 
 /** Replaces the manifest by a new one with the current state, and sets *no to its number. If
- *  `renewed` is not NULL, the new manifest gets these secrets, and *no is already set. Requires
- *  `manifest_lock`. */
+ *  `renewed` is not NULL, the new manifest gets the encryption secrets in `renewed`, and the caller
+ *  has already set *no. Requires `manifest_lock`. */
 static int roll(kvi_lsm *l, kvi_version *version, kvi_crypt *renewed, uint64_t *no)
 {
     kvi_manifest_state state = {
@@ -97,7 +97,7 @@ static int roll(kvi_lsm *l, kvi_version *version, kvi_crypt *renewed, uint64_t *
         return r;
     }
     kvi_file_name_manifest(name, old_no);
-    kvi_os_dir_unlink_quietly(l->dir, name); /* a leftover is deleted by the next open */
+    kvi_os_dir_unlink_quietly(l->dir, name); /* if this fails, the next open deletes the file */
     kvi_version_unref(l->doubt.version);
     l->doubt.version = NULL;
     return KV_OK;
@@ -148,8 +148,9 @@ static int roll_if_in_doubt(kvi_lsm *l, kvi_version *version)
     return roll(l, version, NULL, &no);
 }
 
-/** Publishes the size and the state of the manifest, and releases `manifest_lock`. If the work
- *  under the lock has failed (`result`) and broken the manifest, breaks the engine. */
+/** Publishes the size and the state of the manifest, and releases `manifest_lock`. `result` is the
+ *  outcome of the work under the lock. If that work has failed and left the manifest unusable, the
+ *  engine stops accepting writes. */
 static void unlock_manifest(kvi_lsm *l, int result)
 {
     int broken = l->manifest.broken;

@@ -22,7 +22,7 @@ static uint64_t list_bytes(const kvi_list *segments)
     return bytes;
 }
 
-/** Returns the size of the segments that are in use or prepared. */
+/** Returns the size of the log segments that are in use or prepared. */
 static uint64_t log_bytes(const kvi_lsm *l)
 {
     return list_bytes(&l->segments) + (l->ready ? l->ready->file_bytes : 0);
@@ -67,8 +67,8 @@ static uint64_t idle_bytes(const kvi_lsm *l)
     return kvi_min_u64(l->shape.idle_log_bytes, rested_max(l, 1));
 }
 
-/** Returns whether the newest segment is no larger than an idle store needs, and is at least half
- *  free. */
+/** Returns whether the newest log segment is no larger than an idle store needs, and is at least
+ *  half free. */
 static bool is_small(const kvi_lsm *l)
 {
     const kvi_lsm_segment *s = kvi_lsm_segment_newest(l);
@@ -83,15 +83,16 @@ static bool is_last(const kvi_lsm *l, uint64_t last_seq)
     return l->next_seq - 1 == last_seq && l->ready_min_bytes == 0;
 }
 
-/** Returns whether a small segment would free space after a flush up to last_seq. */
+/** Returns whether switching the log to a small segment would free disk space, once all writes up
+ *  to last_seq are flushed. */
 static bool can_shrink(const kvi_lsm *l, uint64_t last_seq)
 {
     return l->log && is_last(l, last_seq) && !is_small(l) &&
            log_bytes(l) + list_bytes(&l->spare) > idle_bytes(l);
 }
 
-/** Makes the prepared segment spare. Another segment is requested once half of the remaining space
- *  in the newest segment is used. */
+/** Moves the prepared log segment to the spare segments. Another segment is requested once half of
+ *  the remaining space in the newest segment is used. */
 static void postpone_next(kvi_lsm *l, kvi_lsm_segment *newest)
 {
     if (newest && !newest->full && newest->journal.salt == 0)
@@ -102,7 +103,7 @@ static void postpone_next(kvi_lsm *l, kvi_lsm_segment *newest)
 /* --- the small segment -------------------------------------------------------------------- */
 
 /** Begins to shrink the log, and keeps other threads from preparing a segment. Returns the size of
- *  the small segment, or 0 if the log stays as it is. */
+ *  the small segment that will replace the log, or 0 if the log stays as it is. */
 static uint64_t begin(kvi_lsm *l, uint64_t last_seq)
 {
     uint64_t bytes = 0;
@@ -133,7 +134,7 @@ void kvi_lsm_log_shrink(kvi_lsm *l, uint64_t last_seq)
     l->preparing = false;
     rests = r == KV_OK && is_last(l, last_seq);
     if (r == KV_OK) {
-        kvi_lsm_segment_spare_ready(l); /* a segment prepared earlier must not follow s */
+        kvi_lsm_segment_spare_ready(l); /* a segment prepared before s must not be used after s */
         if (!l->log_rest.resting)
             kvi_lsm_log_has_grown(l);
         if (rests)
@@ -144,15 +145,18 @@ void kvi_lsm_log_shrink(kvi_lsm *l, uint64_t last_seq)
     kvi_os_mutex_unlock(&l->write_lock);
     if (rests)
         return;
-    kvi_lsm_task_request(&l->segment_task); /* writers' requests were ignored during this call */
+    /* Request the task again, because it ignored writers' requests during this call. */
+    kvi_lsm_task_request(&l->segment_task);
     kvi_lsm_unstall(l);
 }
 
-/** Shrinks the log without a flush. An empty edit records the new minimum log number. */
+/** Shrinks the log without a flush. An otherwise empty manifest edit records the new minimum log
+ *  number. */
 static void shrink_flushed(kvi_lsm *l, uint64_t flushed_seq)
 {
     kvi_lsm_log_shrink(l, flushed_seq);
-    (void)!kvi_lsm_install_numbers(l); /* on failure, the next edit records the number */
+    /* On failure, the next manifest edit records the minimum log number. */
+    (void)!kvi_lsm_install_numbers(l);
 }
 
 bool kvi_lsm_log_is_idle(kvi_lsm *l)

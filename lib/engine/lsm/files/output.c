@@ -1,5 +1,5 @@
 /*
- * Tables being written; see output.h.
+ * Writes new table files; see output.h.
  */
 #include "engine/lsm/files/output.h"
 
@@ -16,7 +16,8 @@
 /* Data blocks may have half the usual size while the store is smaller than this many times the
  * memory budget. The limit exists because halved blocks double the memory of the indexes. */
 #define HALF_BLOCKS_BUDGETS 16u
-#define FLUSH_LEVEL_MAX     3 /* flushes avoid higher zstd levels, which are slower than a writer */
+/* Flushes avoid higher zstd levels, which cannot keep up with a writer. */
+#define FLUSH_LEVEL_MAX     3
 /* Tables are rewritten for faster reads only at this zstd level. A program that sets a higher level
  * prefers small files to speed. */
 #define LOOSEN_LEVEL        1
@@ -48,8 +49,8 @@ static void count(kvi_lsm_output *o, uint64_t size)
         ;
 }
 
-/** Returns whether tables may take more disk space for the sake of faster reads: the disk could
- *  hold the store a second time. */
+/** Returns whether tables may take more disk space for the sake of faster reads. They may if the
+ *  disk could hold a second copy of the store. */
 static bool has_space_for_speed(const kvi_lsm *l)
 {
     const kvi_lsm_disk_space *d = &l->disk_space;
@@ -87,7 +88,7 @@ static int new_builder(kvi_lsm_output *o, kvi_lsm *l, uint64_t number, int compr
 
 static int open_output(kvi_lsm_output *o, kvi_lsm *l, uint32_t level, int wanted)
 {
-    /* In memory, level 0 is compacted too soon for compression to pay. */
+    /* An in-memory store compacts level 0 so soon that compressing it is not worthwhile. */
     int compression = level == 0 && l->ephemeral ? KV_COMPRESS_NONE : wanted;
     uint64_t number = kvi_lsm_new_file_no(l, kvi_file_name_table);
     int r;

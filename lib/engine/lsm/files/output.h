@@ -1,14 +1,14 @@
 /*
- * A table that a flush or compaction is writing: created, filled and synced, or deleted again. One
- * thread.
+ * A table that a flush or compaction is writing: it is created, filled and synced, or else deleted
+ * again. Used by one thread.
  *
  * 1. Until kvi_lsm_output_finish() has returned KV_OK nothing refers to the file, and
  *    kvi_lsm_output_abandon() deletes it.
  * 2. The directory is not synced here. One sync covers all outputs of a change, before it is
  *    installed.
  * 3. An ingested table leaves the page cache when it is synced. A node may receive far more data
- *    than the machine has memory, which would displace the pages that the node and its application
- *    read.
+ *    than the machine has memory, and caching that data would displace the pages that the node and
+ *    its application read.
  */
 #ifndef KVI_LSM_OUTPUT_H
 #define KVI_LSM_OUTPUT_H
@@ -24,7 +24,7 @@ typedef struct kvi_lsm_output {
     kvi_os_file *file;
     kvi_os_file null_file; /* discards the bytes of a dry run, which has the file number 0 */
     int compression;
-    bool paused, was_paused; /* compression is paused now, or was at some time */
+    bool paused, was_paused; /* whether compression is paused now, and whether it ever was */
     kvi_sst_builder *builder;
     enum kvi_lsm_building work;
     uint64_t counted;                       /* bytes already added to kvi_lsm_disk_space.used */
@@ -42,9 +42,9 @@ int kvi_lsm_output_open_upper(kvi_lsm_output *o, kvi_lsm *l, uint32_t level) KVI
 /** Like kvi_lsm_output_open(), for a *loose* table, which is larger but faster to read. It gets
  *  KV_COMPRESS_FAST on a disk, and no compression in memory. */
 int kvi_lsm_output_open_loose(kvi_lsm_output *o, kvi_lsm *l, uint32_t level) KVI_NODISCARD;
-/** Returns the size of the largest table that the disk has space to rewrite with faster
- *  compression. Returns 0 unless the store has the default compression, and the disk could hold the
- *  store a second time. */
+/** Returns the size limit for a table that is to be rewritten with faster compression, given the
+ *  free disk space. Returns 0 unless the store has the default compression, and the disk could hold
+ *  the store a second time. */
 uint64_t kvi_lsm_output_loosen_bytes(const kvi_lsm *l);
 /** Returns whether a store in memory is so small that compression would only cost time. */
 bool kvi_lsm_output_stays_plain(const kvi_lsm *l);
@@ -61,7 +61,7 @@ void kvi_lsm_output_pause_compression(kvi_lsm_output *o, bool paused);
 
 /** Begins a dry run: a table for the last level whose bytes are only counted. */
 int kvi_lsm_output_open_dry(kvi_lsm_output *o, kvi_lsm *l) KVI_NODISCARD;
-/** Ends a dry run, also on failure, and sets *size to that of its table. */
+/** Ends a dry run, also on failure, and sets *size to the size that the table would have had. */
 int kvi_lsm_output_finish_dry(kvi_lsm_output *o, uint64_t *size) KVI_NODISCARD;
 
 /** Adds an entry, like kvi_sst_builder_add(). */

@@ -5,7 +5,7 @@
 
 #include "engine/lsm/engine.h"
 
-#define DELAY_MAX (INT64_MAX / 4 / 1000000) /* milliseconds that fit into a timer */
+#define DELAY_MAX (INT64_MAX / 4 / 1000000) /* longest delay of a timer, in milliseconds */
 
 static bool can_record(kvi_lsm *l)
 {

@@ -36,7 +36,8 @@ static int learn(kvi_lsm *l, kvi_version_file *f)
         return err;
     if (err)
         meta.expiry = (kvi_sst_expiry){KVI_SST_EXPIRY_NEVER, KVI_SST_EXPIRY_NEVER};
-    f->loose = meta.loose && l->compression > 0; /* only a zstd level makes the table smaller */
+    /* A rewrite shrinks the table only if the store compresses with zstd. */
+    f->loose = meta.loose && l->compression > 0;
     atomic_store(&f->stale_ms, meta.expiry.stale_ms);
     atomic_store(&f->dead_ms, meta.expiry.dead_ms);
     return KV_OK;
@@ -62,7 +63,7 @@ static void learn_some(kvi_lsm *l, const kvi_version *v)
     l->expiry_known = true; /* tables of this session get their expiry when they are written */
 }
 
-/* Returns whether another table may have an older entry of a key of the table at this position. */
+/* Returns whether any key of table `at` in `level` may have an older entry in another table. */
 static bool is_over_others(const kvi_version *v, uint32_t level, uint32_t at)
 {
     const kvi_version_file *f = v->level[level].files[at];
@@ -92,8 +93,8 @@ static int find_dead(const kvi_version *v, const kvi_lsm_retention *readers, kvi
     return err;
 }
 
-/* Finds the last time up to now_ms, and the first one after it, at which half or all of a table
- * expires. */
+/* Considers the times at which half or all of some table expires. Sets *last_ms to the latest such
+ * time up to now_ms, and *next_ms to the earliest one after now_ms. */
 static void find_times(const kvi_version *v, int64_t now_ms, int64_t *last_ms, int64_t *next_ms)
 {
     *last_ms = 0;
@@ -122,7 +123,8 @@ static int remove_dead(kvi_lsm *l, const kvi_version *v)
     if (!err && edit.remove_count > 0) {
         err = kvi_lsm_install(l, &edit, false);
         if (!err)
-            /* With these tables gone, other expired tables may have nothing beneath them. */
+            /* With these tables gone, other expired tables may no longer hide older data, and so
+             * can be dropped too. */
             kvi_lsm_task_request(&l->compact_task);
     }
     kvi_version_edit_deinit(&edit);
@@ -139,8 +141,8 @@ int kvi_lsm_expiry_remove_dead(kvi_lsm *l)
     if (!l->expiry_known)
         learn_some(l, v);
     find_times(v, kvi_lsm_now_ms(l), &last_ms, &next_ms);
-    /* This must precede remove_dead(), because a snapshot that keeps a table may end right after
-     * remove_dead() has seen the snapshot. */
+    /* Start watching before remove_dead(). A snapshot that keeps an expired table may end right
+     * after remove_dead() has seen it, and that end must not be missed. */
     kvi_lsm_garbage_watch_expiry(&l->garbage, last_ms);
     err = last_ms > 0 ? remove_dead(l, v) : KV_OK;
     atomic_store(&l->expiry_next_ms, next_ms);

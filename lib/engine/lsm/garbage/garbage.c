@@ -9,11 +9,12 @@
 #include "engine/lsm/policy/retention.h"
 
 #define IDLE_NS      KVI_LSM_IDLE_NS
-#define PAUSE_MAX_NS (60 * KVI_SECOND_NS) /* longest pause between samplings, as in a busy store */
+/* Longest pause between samplings for garbage; a busy store uses it. */
+#define PAUSE_MAX_NS (60 * KVI_SECOND_NS)
 
-/* A collection begins when garbage is 1 / *_PART of all bytes: in an idle store, after many
- * deletes, in a busy store, and on a full disk. The collection compacts each table whose share of
- * garbage is at least half of that threshold. */
+/* A garbage collection begins when garbage is 1 / *_PART of all bytes. The four divisors are for an
+ * idle store, a store with many deletes, a busy store, and a full disk. The collection compacts
+ * each table whose share of garbage is at least half of that threshold. */
 #define IDLE_PART      4u
 #define DELETING_PART  3u
 #define BUSY_PART      2u
@@ -23,24 +24,27 @@
  * less than 1 / sqrt(n) in 19 of 20 cases. If the result of the first sampling is within its error
  * of the threshold, the second sampling decides. */
 #define FIRST_POINTS  64u
-#define FIRST_ERROR   8u /* error of the first sampling, in points */
+#define FIRST_ERROR   8u /* margin of error of the first sampling, as a number of sample points */
 #define SECOND_POINTS 512u
 #define SECOND_ERROR  22u
 #define TABLE_POINTS  32u
 
-/* A busy store is sampled early when its new deletes are 1 / this of all entries. */
+/* A busy store is sampled for garbage early once its new deletes reach 1 / NEW_DELETES_PART of all
+ * entries. */
 #define NEW_DELETES_PART 16u
 
-#define FEW_REPLACED_PART 16u /* overwritten values are few up to 1 / this of the samples */
+#define FEW_REPLACED_PART 16u /* up to 1 / this of the samples, overwritten values count as few */
 
 #define REPORT_PART 16u /* reported garbage below 1 / this of a memtable is ignored */
-#define FUTILE_PART 32u /* a collection that frees less than 1 / this of the store is futile */
+/* A garbage collection is futile if it frees less than 1 / FUTILE_PART of the store. */
+#define FUTILE_PART 32u
 
 static const kvi_backoff SAMPLING_PAUSES = {.first_ns = IDLE_NS, .max_ns = PAUSE_MAX_NS};
-/* Pauses after a collection that could not compact. Space may return at any time. */
+/* The backoff after a garbage collection that could not compact. It is shorter than FUTILE_PAUSES,
+ * because disk space may be freed at any time. */
 static const kvi_backoff BLOCKED_PAUSES = {.first_ns = 16 * IDLE_NS, .max_ns = PAUSE_MAX_NS};
-/* Pauses after a collection that has freed little, although it may have rewritten the store. At
- * most 12 days. */
+/* The backoff after a garbage collection that has freed little, although it may have rewritten the
+ * whole store. The longest pause is 12 days. */
 static const kvi_backoff FUTILE_PAUSES = {.first_ns = PAUSE_MAX_NS, .max_ns = IDLE_NS << 20};
 
 static uint64_t now_ns(const kvi_lsm *l)
@@ -48,7 +52,7 @@ static uint64_t now_ns(const kvi_lsm *l)
     return kvi_os_mono_ns(l->env.clock);
 }
 
-/** Returns the bytes of garbage below which no collection begins. A collection flushes the
+/** Returns the bytes of garbage below which no garbage collection begins. A collection flushes the
  *  memtable, so without this minimum, a small store whose keys are overwritten would be rewritten
  *  after every few writes. */
 static uint64_t least_bytes(const kvi_lsm *l, bool busy)
@@ -100,16 +104,17 @@ static void notice_changes(kvi_lsm *l, const kvi_version *v, int64_t now_ms)
         make_due(l);
     if (seq != g->seen_seq)
         g->written_ns = now_ns(l);
-    if (flushes != g->seen_flushes) /* after a flush, a sampling costs little in comparison */
+    /* Reset the backoff, because a sampling costs little compared with the flush. */
+    if (flushes != g->seen_flushes)
         kvi_retry_reset(&g->samplings);
     g->seen_seq = seq;
     g->seen_bytes = bytes;
     g->seen_flushes = flushes;
 }
 
-/** Returns whether the tables have many new deletes since deletes last caused a sampling, and notes
- *  these deletes as seen. Many new deletes call for a sampling, because the compaction policy
- *  cannot tell how large the deleted values are. */
+/** Returns whether the tables have gained many deletes since the last time that deletes triggered a
+ *  sampling for garbage, and notes these deletes as seen. The sampling is needed because the
+ *  compaction policy cannot tell how large the deleted values are. */
 static bool take_new_deletes(kvi_lsm_garbage *g, const kvi_version *v)
 {
     uint64_t deletes = 0, entries = 0;
@@ -126,8 +131,8 @@ static bool take_new_deletes(kvi_lsm_garbage *g, const kvi_version *v)
     return many;
 }
 
-/** Returns whether much of the last level will expire, and flushes since the last sampling have
- *  written half of the store's size. */
+/** Returns true if both of these hold: much of the data in the last level will expire, and flushes
+ *  have written half of the store's size since the last sampling for garbage. */
 static bool has_turned_over(kvi_lsm *l, const kvi_version *v)
 {
     const kvi_lsm_run last = kvi_lsm_run_of(v, KVI_LSM_LAST_LEVEL);
@@ -145,7 +150,7 @@ static bool has_few_replaced(const kvi_lsm_sampling *s)
     return s->garbage - s->expired <= s->points / FEW_REPLACED_PART;
 }
 
-/** Begins a sampling if one is due now. Otherwise sets the timer. */
+/** Begins a sampling of the tables for garbage if one is due now. Otherwise sets the timer. */
 static void begin_sampling(kvi_lsm *l, const kvi_version *v)
 {
     kvi_lsm_garbage *g = &l->garbage;
@@ -154,7 +159,8 @@ static void begin_sampling(kvi_lsm *l, const kvi_version *v)
     if (kvi_version_bytes(v) <= least_bytes(l, false)) {
         g->due = false;
         g->expiry_ms = 0;
-        /* The store is too small to collect, so no write matters until a flush. */
+        /* The store is too small for garbage collection. Only a flush can change that, so writes
+         * need not start the timer. */
         kvi_lsm_timer_set(l, KVI_OS_STEP_NONE, false);
         return;
     }
@@ -172,7 +178,7 @@ static void begin_sampling(kvi_lsm *l, const kvi_version *v)
         kvi_lsm_timer_set(l, (g->busy ? idle_ns : at_ns) - now, false);
         return;
     }
-    g->due = g->busy; /* a busy store is sampled again once it is idle */
+    g->due = g->busy; /* if the store is busy, sample it for garbage again once it is idle */
     g->due_ns = now;
     g->sampled_flush_bytes = atomic_load(&l->stats.flush_bytes);
     g->expiry_ms = 0;
@@ -196,18 +202,19 @@ static void begin_collection(kvi_lsm *l)
     kvi_lsm_garbage *g = &l->garbage;
 
     kvi_os_mutex_lock(&l->write_lock);
-    (void)rotate(l); /* on failure, the collection leaves out the active memtable */
+    (void)rotate(l); /* on failure, the garbage collection leaves out the active memtable */
     g->collection.seq = l->imm_count > 0 ? l->imm_last_seq[0] : atomic_load(&l->flushed_seq);
     kvi_os_mutex_unlock(&l->write_lock);
     g->flush_until_ns = now_ns(l) + PAUSE_MAX_NS;
     g->phase = KVI_LSM_GARBAGE_FLUSHING;
 }
 
-/** Returns the earliest time at which expiry may raise the number of sample points that are garbage
- *  to `enough`. Returns 0 if there is no such time. */
+/** Returns the earliest time at which `enough` of the sampled entries may be garbage, because more
+ *  of them have expired. Returns 0 if there is no such time. */
 static int64_t expiry_of(const kvi_lsm_sampling *s, uint32_t enough, uint32_t error)
 {
-    uint32_t more = error / 2; /* at least this many, so that the next sampling sees a difference */
+    /* Wait for at least this many expiries, so that the next sampling sees a difference. */
+    uint32_t more = error / 2;
 
     if (s->garbage + more + error < enough)
         more = enough - error - s->garbage;
@@ -258,15 +265,16 @@ int kvi_lsm_reclaim(kvi_lsm *l, uint64_t freed, unsigned part, uint64_t *bytes)
     return r;
 }
 
-/** Begins a collection of all keys if kvi_lsm_reclaim() has reported garbage, and the writes up to
- *  that report are flushed. Returns whether it did. */
+/** Begins a garbage collection of all keys if kvi_lsm_reclaim() has reported garbage, and the
+ *  writes up to that report are flushed. Returns whether it did. */
 static bool begin_reported(kvi_lsm *l)
 {
     kvi_lsm_garbage *g = &l->garbage;
     kvi_lsm_collection *c = &g->collection;
     uint64_t seq = atomic_load(&g->reported_seq);
 
-    if (seq == 0 || atomic_load(&l->flushed_seq) < seq) /* the flush will run this task again */
+    /* If `seq` is not flushed yet, its flush will run this task again. */
+    if (seq == 0 || atomic_load(&l->flushed_seq) < seq)
         return false;
     c->seq = c->keys_seq = seq;
     c->first_file = 0;
@@ -287,7 +295,8 @@ static void await_flush(kvi_lsm *l, const kvi_version *v)
     kvi_os_mutex_lock(&l->write_lock);
     flushed = atomic_load(&l->flushed_seq) >= c->seq && atomic_load(&l->view)->version == v;
     kvi_os_mutex_unlock(&l->write_lock);
-    if (!flushed && now < g->flush_until_ns) { /* the flush will run this task again */
+    /* Wait for the flush, whose end will run this task again. */
+    if (!flushed && now < g->flush_until_ns) {
         kvi_lsm_timer_set(l, g->flush_until_ns - now, false);
         return;
     }
@@ -298,10 +307,12 @@ static void await_flush(kvi_lsm *l, const kvi_version *v)
     c->compacted = false;
     kvi_lsm_sampling_begin(&g->sampling, TABLE_POINTS);
     g->phase = KVI_LSM_GARBAGE_SEARCHING;
-    kvi_lsm_task_request(&l->compact_task); /* the next run of the task sees newer snapshots */
+    /* Continue in the task's next run, which sees newer snapshots. */
+    kvi_lsm_task_request(&l->compact_task);
 }
 
-/** Ends a sampling or a collection. Another sampling follows. */
+/** Ends the current sampling for garbage, or the current garbage collection. Another sampling
+ *  follows. */
 static void stop(kvi_lsm *l)
 {
     kvi_lsm_garbage *g = &l->garbage;
@@ -318,7 +329,8 @@ static void end_collection(kvi_lsm *l, const kvi_version *v)
     uint64_t added = atomic_load(&l->stats.flush_bytes) - c->flush_bytes;
     bool freed = kvi_version_bytes(v) + c->bytes / FUTILE_PART <= c->bytes + added;
 
-    if (c->first_file == 0) { /* clears the report of kvi_lsm_reclaim(), unless there is a newer */
+    /* Clear the garbage report from kvi_lsm_reclaim(), unless a newer report has arrived. */
+    if (c->first_file == 0) {
         (void)atomic_compare_exchange_strong(&g->reported_seq, &c->seq, 0);
     } else if (freed) {
         kvi_retry_reset(&g->collections);
@@ -329,7 +341,7 @@ static void end_collection(kvi_lsm *l, const kvi_version *v)
     stop(l);
 }
 
-/** Returns the oldest table that the collection has not looked at, or NULL. */
+/** Returns the oldest table that the garbage collection has not looked at, or NULL. */
 static kvi_version_file *next_table(const kvi_lsm_collection *c, const kvi_version *v)
 {
     kvi_version_file *next = NULL;
@@ -351,7 +363,8 @@ static int note_keys(kvi_lsm_collection *c, const kvi_version_file *f)
     c->from_len = f->smallest.len;
     if (!err)
         err = kvi_buf_append(&c->keys, f->largest.data, f->largest.len);
-    return err ? err : kvi_buf_append(&c->keys, "", 1); /* makes the upper bound exclusive */
+    /* Append a 0 byte, so that the exclusive upper bound includes the largest key. */
+    return err ? err : kvi_buf_append(&c->keys, "", 1);
 }
 
 static int search(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *readers)
@@ -365,8 +378,8 @@ static int search(kvi_lsm *l, const kvi_version *v, const kvi_lsm_retention *rea
         end_collection(l, v);
         return KV_OK;
     }
-    /* Each table gets a sampling of its own. The table also changes if a compaction has removed the
-     * one that was being sampled. */
+    /* Each table gets a sampling of its own. A new sampling also begins if a compaction has removed
+     * the table that was being sampled. */
     if (f->number != c->next_file)
         kvi_lsm_sampling_begin(&g->sampling, TABLE_POINTS);
     c->next_file = f->number;
@@ -451,8 +464,8 @@ void kvi_lsm_garbage_failed(kvi_lsm *l)
 
     if (kvi_lsm_is_broken(l))
         return;
-    /* Ends the collection, and extends the backoff. Failures within one pause count once, however
-     * many writes or flushes cause them. */
+    /* Ends the collection, and extends the backoff. Failures within one backoff period extend it
+     * only once, however many writes or flushes cause them. */
     if (g->phase != KVI_LSM_GARBAGE_RESTING || kvi_retry_is_due(&g->collections, now)) {
         kvi_retry_tried(&g->collections, BLOCKED_PAUSES, now);
         stop(l);

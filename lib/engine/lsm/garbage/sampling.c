@@ -26,8 +26,8 @@ typedef struct sample {
 
 /* --- one entry ---------------------------------------------------------------------------- */
 
-/** Fills e from the cursor's entry, and decides whether its own table shows it to be garbage:
- *  deleted, expired or overwritten. Moves the cursor. */
+/** Fills e from the cursor's entry, and decides whether the entry's own table shows that the entry
+ *  is garbage: deleted, expired or overwritten. Moves the cursor. */
 static int judge_in_table(kvi_cursor *c, const kvi_lsm_retention *readers, sample *e)
 {
     kvi_lsm_content content = {.expires_ms = 0};
@@ -85,7 +85,7 @@ static bool memtable_hides(const kvi_memtable *m, const sample *e)
            kvi_tag_seq(tag) > e->seq;
 }
 
-/** Sets e->garbage if f has a newer entry that the reader sees. */
+/** Sets e->garbage if the table f has a newer entry of the key that is visible at e->reader_seq. */
 static int judge_by_table(kvi_lsm *l, kvi_version_file *f, sample *e)
 {
     kvi_slice key = kvi_buf_slice(&e->key);
@@ -150,7 +150,8 @@ static int take_sample(kvi_lsm *l, kvi_version_file *f, double share,
     *e = (sample){.key = e->key, .end = 1};
     if (!atomic_load(&f->incomplete))
         err = read_sample(l, f, share, readers, e);
-    if (e->expires_ms != 0 && e->expires_ms <= readers->now_ms) { /* only a snapshot keeps it */
+    /* The entry has expired, and only a snapshot still sees it. */
+    if (e->expires_ms != 0 && e->expires_ms <= readers->now_ms) {
         kvi_lsm_garbage_watch_expiry(&l->garbage, e->expires_ms);
         e->expires_ms = 0;
     }
@@ -175,8 +176,8 @@ static double next_point(const kvi_lsm_sampling *s)
     return (s->seen + (double)(uint16_t)kvi_mix64(s->draws + 1) / (UINT16_MAX + 1)) / s->points;
 }
 
-/** Returns the table that contains this offset into all tables laid end to end. Sets *before to the
- *  offset at which that table begins. */
+/** Treats all tables as laid end to end, and returns the table that contains the offset `byte`.
+ *  Sets *before to the offset at which that table begins. */
 static kvi_version_file *table_at(const kvi_version *v, uint64_t byte, uint64_t *before)
 {
     uint32_t level = 0, at = 0;

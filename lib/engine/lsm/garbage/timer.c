@@ -1,7 +1,7 @@
 /*
  * The timer of the compaction task (task.h), for work that becomes due with time alone. It is set
  * only while a sampling is due (garbage.h), values will expire (expiry.h), the log has segments to
- * free (log_shrink.h), tables await their rewrite for a new secret (conversion.h), or the store's
+ * free (log_shrink.h), tables await re-encryption with a new secret (conversion.h), or the store's
  * time must be recorded (store_time.h). So a store that has none of this work never wakes up.
  * triggers.c sets the timer after a write or the end of a snapshot.
  */

@@ -38,9 +38,10 @@ typedef struct kvi_lsm_copying {
     bool locked;
     char found[KVI_OS_NAME_MAX + 1]; /* name of an entry that makes the directory `to` not empty */
     kvi_manifest_state state;        /* holds a reference to its version */
-    bool no_links; /* a hard link was refused, so the other tables are copied, too */
+    /* A hard link was refused, so the remaining tables are copied instead of linked. */
+    bool no_links;
     kvi_buf chunk;
-    kvi_buf logs;                 /* names of the copied logs, kvi_file_name each */
+    kvi_buf logs;                 /* array of kvi_file_name: the names of the copied logs */
     uint32_t level, index;        /* position of the next table */
     kvi_sst_verify_result damage; /* the damage found in the copied tables */
 } checkpoint;
@@ -54,7 +55,7 @@ static bool again(const checkpoint *c, int err)
 
 /* --- the directory ------------------------------------------------------------------------ */
 
-/* The entries that a system puts into the root of a new volume. */
+/* The directory entries that operating systems create in the root of a new volume. */
 static const char VOLUME_NAMES[][sizeof "System Volume Information"] = {
     "lost+found",      ".snap",    ".sujournal",
     ".snapshot",       ".zfs",     ".fseventsd",
@@ -73,8 +74,8 @@ static void note_name(void *user, const char *name)
         (void)snprintf(c->found, sizeof c->found, "%s", name);
 }
 
-/* Returns KV_EEXIST if the directory has any entry except those of a new volume and our own lock
- * file. */
+/* Returns KV_EEXIST if the directory has any entry other than our own lock file and the entries
+ * that a freshly formatted volume has. */
 static int check_empty(checkpoint *c)
 {
     int err;
@@ -119,7 +120,8 @@ static int open_dir(checkpoint *c)
         do
             err = kvi_os_dir_sync_name(c->to);
         while (again(c, err));
-    /* Checks again, because another process may have used the directory before it was locked. */
+    /* Checks again that the directory is empty, because another process may have used the directory
+     * before it was locked. */
     return err ? err : check_empty(c);
 }
 
@@ -154,7 +156,7 @@ static int take_chunk(checkpoint *c)
     return err;
 }
 
-/* Copies a file. Closes from, which was only read. */
+/* Copies a file. Closes `from`, which was only read. */
 static int copy_file(checkpoint *c, kvi_os_file *from, uint64_t size, const char *name)
 {
     kvi_os_file *to = NULL;
@@ -204,8 +206,8 @@ static int verify_table(const checkpoint *c, const kvi_version_file *f, kvi_os_f
 }
 
 /* Checks a table in the new directory, and returns KV_ECORRUPT if it is damaged. Reads its data
- * only if the store suspects damage. First syncs a table that another program may have written, and
- * that this session has not synced. */
+ * only if the store suspects damage. If another program may have written the table, and this
+ * session has not synced it, syncs it before the check. */
 static int check_table(const checkpoint *c, const kvi_version_file *f, const char *name)
 {
     const kvi_sst_env *sst = &c->l->sst;
@@ -233,7 +235,8 @@ static int check_table(const checkpoint *c, const kvi_version_file *f, const cha
     return err;
 }
 
-/* Adds a table to the copy. Damage is recorded, but does not stop the checkpoint. */
+/* Adds a table to the checkpoint. Damage in the table is recorded, but does not stop the
+ * checkpoint. */
 static int take_table(checkpoint *c, const kvi_version_file *f)
 {
     kvi_file_name name;
@@ -271,8 +274,8 @@ static int take_next_table(checkpoint *c)
 
 /* --- logs, for a store that is open read-only --------------------------------------------- */
 
-/* Sets c->logs to the names of the logs to copy. The store has opened, so its logs are intact
- * enough to be recognized. */
+/* Sets c->logs to the names of the logs to copy. The store was opened successfully, so its logs are
+ * intact enough to be recognized as its own. */
 static int find_logs(checkpoint *c)
 {
     const kvi_lsm_prover prover = {c->l->mem, c->l->dir, c->l->store.id};
@@ -313,8 +316,8 @@ static int copy_log(checkpoint *c, const char *name)
     return err;
 }
 
-/* Reads a log of the copy as recovery would. Advances *seq to the last write that the copy has so
- * far. Sets *named to the number of the log that has to come next, or to 0. */
+/* Reads a log of the checkpoint as recovery would. Advances *seq to the last write found in the
+ * checkpoint so far. Sets *named to the number of the log that has to come next, or to 0. */
 static int check_log(const checkpoint *c, const char *name, uint64_t *seq, uint64_t *named)
 {
     kvi_journal_reader reader;
@@ -381,15 +384,16 @@ int kvi_lsm_draw_copy(const kvi_lsm *l, uint64_t *copy)
     return err;
 }
 
-/* Gives the copy of a cluster node a random number that marks it as a copy. A standalone store gets
- * none, so older releases can open it. */
+/* Gives the checkpoint of a cluster node a random number that marks it as a copy. That of a
+ * standalone store gets no such number, so older releases can open it. */
 static int draw_copy(checkpoint *c)
 {
     c->state.store.copy = 0;
     return c->l->traits.marks_copies ? kvi_lsm_draw_copy(c->l, &c->state.store.copy) : KV_OK;
 }
 
-/* Takes the version and its sequence. Both change only under `manifest_lock`. */
+/* Takes the current version (the set of tables) and its sequence number for the checkpoint. Both
+ * change only under `manifest_lock`. */
 static void take_state(checkpoint *c)
 {
     kvi_lsm *l = c->l;
@@ -401,7 +405,8 @@ static void take_state(checkpoint *c)
     kvi_os_mutex_unlock(&l->manifest_lock);
 }
 
-/* Writes the manifest and CURRENT. Sets *begun if it has failed so late that CURRENT may exist. */
+/* Writes the manifest and CURRENT. Sets *begun if the call fails so late that CURRENT may already
+ * exist. */
 static int write_manifest(checkpoint *c, bool *begun)
 {
     kvi_manifest m;
@@ -410,7 +415,8 @@ static int write_manifest(checkpoint *c, bool *begun)
 
     kvi_os_mutex_lock(&c->l->manifest_lock);
     atomic_fetch_add(&c->l->renewal.holds, 1);
-    /* The store's later tables get higher numbers than the copy's manifest. */
+    /* Take a file number for the checkpoint's manifest, so that the store's later tables get higher
+     * numbers. */
     number = atomic_fetch_add(&c->l->next_file, 1);
     kvi_os_mutex_unlock(&c->l->manifest_lock);
     c->state.min_log = c->l->read_only ? c->l->min_log : number;
@@ -464,8 +470,8 @@ static void checkpoint_init(checkpoint *c, kvi_lsm *l, const char *path)
     kvi_buf_init(&c->logs, l->mem);
 }
 
-/* Fails if the copy would get a file that is unencrypted or has an earlier key. One check is
- * enough, because this session creates no such file. */
+/* Fails if the checkpoint would get a file that is unencrypted or has an earlier encryption key.
+ * One check is enough, because this session creates no such file. */
 static int check_converted(kvi_lsm *l)
 {
     kvi_version *v = kvi_lsm_version_current(l);
@@ -516,7 +522,8 @@ static int report_damage(const checkpoint *c)
                              : "restore one of them, or open the store with KV_SALVAGE");
 }
 
-/* Completes the copy, or deletes it if the last step has failed with err. Releases everything. */
+/* Completes the checkpoint, or deletes it if the last step has failed with err. Releases
+ * everything. */
 static int finish(checkpoint *c, int err)
 {
     char detail[KVI_ERROR_DETAIL_MAX];

@@ -17,7 +17,8 @@
 
 typedef struct part {
     kvi_slice from, to;
-    uint64_t hidden_seq; /* sequence of the newest range tombstone over the part; 0: none */
+    /* Sequence of the newest range tombstone that covers this part of the range; 0: none. */
+    uint64_t hidden_seq;
     double puts, deletes, bytes;
 } part;
 
@@ -72,8 +73,9 @@ static int add_table(kvi_lsm *l, part *p, kvi_version_file *f)
     err = kvi_sst_table_blocks_before(t->table, p->from, &first, &all);
     if (!err)
         err = kvi_sst_table_blocks_before(t->table, p->to, &end, &all);
-    /* Counts the entries if there are few blocks. That includes the case end < first: the second of
-     * the two block lookups may have found damage, and numbered the blocks differently. */
+    /* If the range has few blocks, counts its entries instead of estimating. That includes the case
+     * end < first: the second of the two block lookups may have found damage, and numbered the
+     * blocks differently. */
     if (!err && end < first + BLOCKS_COUNTED)
         err = add_entries(p, f, t->table);
     else if (!err)
@@ -110,8 +112,8 @@ static int add_part(kvi_lsm *l, const kvi_lsm_view *v, part *p)
     return err;
 }
 
-/* Ends the part at the next bound of a range tombstone, and sets hidden_seq to the newest tombstone
- * that covers the part. */
+/* Shortens the key range p so that it ends at the next bound of a range tombstone. Sets hidden_seq
+ * to the sequence of the newest tombstone that covers p. */
 static void cut(part *p, kvi_range_tombstones *const sets[SETS])
 {
     for (unsigned i = 0; i < SETS; i++)

@@ -10,7 +10,8 @@
 
 #define SMALL_BYTES (UINT64_C(64) << 10)
 
-/** Returns the table with the lowest number in the rest of the pass, referenced, or NULL. */
+/** Returns the lowest-numbered table that this scrub pass has yet to check, or NULL. The caller
+ *  gets a reference. */
 static kvi_version_file *next_table(kvi_lsm *l, const kvi_lsm_scrubber *s)
 {
     kvi_version *v = kvi_lsm_version_current(l);
@@ -47,8 +48,9 @@ static int check_parts(kvi_lsm *l, const kvi_version_file *f)
     return err;
 }
 
-/** Starts or continues a pass, and opens all small tables. Tables with missing ranges are small,
- *  and opening one reveals its missing ranges. So the store learns of them soon after a restart. */
+/** Starts or continues a scrub pass, and opens all small tables. Tables with missing ranges are
+ *  small, and opening one reveals its missing ranges. So the store learns of them soon after a
+ *  restart. */
 static void begin_pass(kvi_lsm *l, kvi_lsm_scrubber *s)
 {
     kvi_version *v = kvi_lsm_version_current(l);
@@ -60,7 +62,8 @@ static void begin_pass(kvi_lsm *l, kvi_lsm_scrubber *s)
             if (s->table == 0)
                 s->last_table = kvi_max_u64(s->last_table, f->number);
             if (f->size <= SMALL_BYTES)
-                (void)check_parts(l, f); /* an error is noticed when the pass reaches the table */
+                /* Ignore an error here: the scrub finds it again when it reaches this table. */
+                (void)check_parts(l, f);
         }
     kvi_version_unref(v);
     s->begun = true;
@@ -112,8 +115,8 @@ static int check_blocks(kvi_lsm *l, const kvi_version_file *f, kvi_lsm_scrubber 
     if (s->reader)
         s->reader->t.file = file;
     else if ((err = open_reader(l, f, file, s)) == KV_OK)
-        /* Counts the bytes after the data blocks twice, because check_parts() has read them,
-         * too. */
+        /* The bytes that follow the data blocks were read twice, to open the table and by
+         * check_parts(), so count them twice. */
         *read = 2 * (f->size - kvi_min_u64(f->size, s->reader->t.data_end));
     for (; !err && s->block < kvi_sst_table_salvage_blocks(s->reader) && *read < bytes;
          s->block++) {

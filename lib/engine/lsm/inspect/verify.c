@@ -5,7 +5,7 @@
  * 2. Files are read without a lock, so that a slow read delays no flush. A manifest that is written
  *    meanwhile may look damaged, and is then read again.
  * 3. Logs are not read: the current one changes meanwhile, and everything in the others is in
- *    tables. Opening a store checks them.
+ *    tables. The logs are checked when the store is opened.
  */
 #include <inttypes.h>
 #include <string.h>
@@ -61,9 +61,9 @@ static position position_of(const kvi_lsm *l)
     return (position){l->manifest.journal.file_no, l->manifest.end, l->manifest.broken};
 }
 
-/* Checks CURRENT and the manifest as the next session will find them. Returns KVI_AGAIN if a write
- * may have made them look damaged. Requires `manifest_lock`. If `unlocks` is set, releases the lock
- * while reading. */
+/* Checks CURRENT and the manifest as the next session will find them. Returns KVI_AGAIN if a
+ * concurrent write may have made them look damaged. Requires `manifest_lock`. If `unlocks` is set,
+ * releases the lock while reading. */
 static int check_manifest(verify *v, bool unlocks)
 {
     kvi_lsm *l = v->l;
@@ -88,7 +88,7 @@ static int check_manifest(verify *v, bool unlocks)
     if (err)
         return err == KV_ECORRUPT && changed ? KVI_AGAIN : err;
     /* If the manifest was written meanwhile, it may describe v->version or any later version. A
-     * broken manifest may or may not have the last edit (manifest/manifest.h, 4). */
+     * broken manifest may or may not have the last edit (rule 4 in manifest/manifest.h). */
     matches =
         after.broken || l->ephemeral ||
         (changed ? state.flushed_seq >= v->flushed_seq : same_tables(state.version, v->version));
@@ -100,14 +100,15 @@ static int check_manifest(verify *v, bool unlocks)
     return err && changed ? KVI_AGAIN : err;
 }
 
-/* Returns whether a step that ended with err should be repeated: it lacked a file descriptor, and
- * there may be one now. */
+/* Returns whether a step that ended with err should be repeated: the step failed for lack of a file
+ * descriptor, and one may be free now. */
 static bool again(verify *v, int err)
 {
     return err == KV_EMFILE && kvi_lsm_tables_free_descriptors(&v->l->tables);
 }
 
-/* Takes the version, and compares it with the manifest on disk. */
+/* Takes a reference to the current version (the set of tables), and compares it with the manifest
+ * on disk. */
 static int begin(verify *v)
 {
     unsigned reads = 0;

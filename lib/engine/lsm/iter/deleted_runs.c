@@ -10,13 +10,16 @@
 #include "system/base/check.h"
 #include "system/base/rng.h"
 
-#define RUN_KEYS       3u /* a run stores `from`, `to` and `limit` */
-/* The runs may take 1 / this of the budget, or the space of one run if that is more. */
+#define RUN_KEYS       3u /* keys stored per run of deleted keys: `from`, `to` and `limit` */
+/* The cached runs of deleted keys may use the memory budget divided by this number, but at least
+ * the space of one run. */
 #define BUDGET_DIVISOR 32u
-#define SPLITS_DIVISOR 8u /* 1 / this of the runs' memory is kept free for splits */
-#define SPLITS_EARNED  8u /* each report of a reader allows puts to split this many runs */
+/* 1 / SPLITS_DIVISOR of the runs' memory is kept free for puts that split a run. */
+#define SPLITS_DIVISOR 8u
+#define SPLITS_EARNED  8u /* each run that a reader reports allows puts to split this many runs */
 #define SPLITS_MAX     1024u
-#define VICTIM_STRIDE  32u /* the next run to evict is at most this far from the last one */
+/* The next run to evict is at most this many runs after the last evicted one. */
+#define VICTIM_STRIDE  32u
 
 /** A key, truncated to the size of the buffer `bytes`, which is key_max. A truncated key never
  *  sorts above the original. */
@@ -26,17 +29,18 @@ typedef struct run_key {
 } run_key;
 
 typedef struct run {
-    struct run *lower, *higher; /* treap subtrees; no priority in them is above this run's */
-    /* The deleted keys are those in [from, to), and to <= limit. `from` is never truncated. Its
-     * allocation also holds `to` and `limit`. */
+    struct run *lower, *higher; /* subtrees in the treap; their priorities are at most this run's */
+    /* The deleted keys are those in [from, to), and to <= limit. `from` is never truncated. The
+     * allocation of `from` also holds `to` and `limit`. */
     run_key from, to;
     /* No put with a sequence above `watched` has a key in [from, limit), so the run may grow up to
-     * `limit`. Empty: no limit. */
+     * `limit`. An empty `limit` means that the run may grow without bound. */
     run_key limit;
     uint64_t watched;
     uint64_t seq;
-    int64_t expired_ms; /* the run is valid from this time on, when all its keys have expired */
-    struct run *next;   /* the next run in key order; it begins at or above `limit` */
+    /* The time by which all keys of the run have expired; the run is valid only from then on. */
+    int64_t expired_ms;
+    struct run *next; /* the next run in key order; it begins at or above `limit` */
     uint32_t priority, key_max;
 } run;
 
@@ -45,7 +49,7 @@ struct kvi_lsm_deleted_runs {
     run *root, *first;
     run *hand; /* the search for a run to evict begins here; NULL: at the first */
     size_t bytes, bytes_max;
-    uint32_t splits; /* number of splits that puts may still make */
+    uint32_t splits; /* how often puts may still split a run of deleted keys */
     kvi_rng rng;
 };
 typedef struct kvi_lsm_deleted_runs runs;
@@ -79,7 +83,8 @@ static void set_key_max(runs *t, run *r, size_t key_max)
     r->key_max = (uint32_t)key_max;
 }
 
-/** Makes space for keys of this length and a 0 byte. Returns false if there is no memory. */
+/** Enlarges the key buffers of r to hold key_len bytes plus a 0 byte. Returns false if there is no
+ *  memory. */
 static bool widen(runs *t, run *r, size_t key_len)
 {
     run_key *keys[RUN_KEYS] = {&r->from, &r->to, &r->limit};
@@ -165,7 +170,8 @@ static void insert_after(runs *t, run *before, run *r)
     *place = r;
 }
 
-/** Frees the run after `before`, or the first one if that is NULL. */
+/** Frees the run of deleted keys that follows `before`. If `before` is NULL, frees the first
+ *  run. */
 static void forget_after(runs *t, run *before)
 {
     run *r = *link_after(t, before), **place = &t->root;
@@ -194,9 +200,9 @@ static void forget_all(runs *t)
         forget_after(t, NULL);
 }
 
-/** Forgets random runs while they take too much memory. If the least recently used one were
- *  evicted, an application that serves many queues in turn would lose each run just before its next
- *  use. */
+/** Evicts random runs of deleted keys until the rest fit their memory limit. If the least recently
+ *  used run were evicted, an application that serves many queues in turn would lose each run just
+ *  before its next use. */
 static void trim(runs *t)
 {
     while (t->bytes > t->bytes_max - t->bytes_max / SPLITS_DIVISOR && t->first && t->first->next) {
@@ -218,7 +224,7 @@ static void limit_at(run *r, kvi_slice key)
         set_key(r, &r->to, key);
 }
 
-/** Copies the part of r above key to a new run. key lies within r. */
+/** Copies the part of the run r that is above key to a new run. key lies within r. */
 static void split(runs *t, run *r, kvi_slice key)
 {
     bool is_last = r->to.len == key.len + 1 && r->to.bytes[key.len] == 0 &&
@@ -255,8 +261,8 @@ void kvi_lsm_deleted_runs_note(kvi_lsm *l, const kvi_lsm_write *w)
 
 /* --- readers ------------------------------------------------------------------------------ */
 
-/** Returns the run that includes key, if it is valid at the reader's sequence and time. Otherwise
- *  returns NULL. */
+/** Returns the cached run of deleted keys that includes key, if that run is valid at the reader's
+ *  sequence and time. Otherwise returns NULL. */
 static const run *run_at(const runs *t, const kvi_lsm_run_reader *reader, kvi_slice key)
 {
     const run *r = last_up_to(t, key);
@@ -283,7 +289,8 @@ bool kvi_lsm_deleted_runs_find(kvi_lsm *l, kvi_lsm_run_reader *reader, bool down
     return found;
 }
 
-/** Resets the limit of r, so that only puts from now on lower it. */
+/** Resets the key r->limit to the start of the next run, or to no limit. Only puts from now on will
+ *  lower it. */
 static void watch(const runs *t, run *r)
 {
     r->watched = t->l->next_seq - 1;
@@ -292,7 +299,8 @@ static void watch(const runs *t, run *r)
         set_key(r, &r->limit, slice_of(&r->next->from));
 }
 
-/** Adds an empty run at from, which lies between `before` and the next run, if there is memory. */
+/** Adds an empty run of deleted keys at the key `from`, which lies between `before` and the next
+ *  run. Does nothing if there is no memory. */
 static void add_after(runs *t, run *before, kvi_slice from)
 {
     run *r = run_new(t, from, from);
@@ -305,8 +313,8 @@ static void add_after(runs *t, run *before, kvi_slice from)
         limit_at(before, from);
 }
 
-/** Moves the end of r to `to`. No key of the run below `to` is visible from the sequence seq and
- *  the time expired_ms on. */
+/** Moves the end of r to `to`. The run's keys below `to` are invisible to readers whose sequence
+ *  number is at least seq, and whose time is at least expired_ms. */
 static void reach(run *r, kvi_slice to, uint64_t seq, int64_t expired_ms)
 {
     set_key(r, &r->to, to);
@@ -314,8 +322,8 @@ static void reach(run *r, kvi_slice to, uint64_t seq, int64_t expired_ms)
     r->expired_ms = expired_ms > r->expired_ms ? expired_ms : r->expired_ms;
 }
 
-/** Extends r towards `to`, as far as newer puts allow. The reader sees no key between the end of r
- *  and `to`. */
+/** Extends the run of deleted keys r towards `to`, but not over a key that a newer put has written.
+ *  The reader sees no key between the end of r and `to`. */
 static void extend(runs *t, run *r, kvi_slice to, const kvi_lsm_run_reader *reader)
 {
     if (reader->seq < r->watched)
@@ -330,7 +338,7 @@ static void extend(runs *t, run *r, kvi_slice to, const kvi_lsm_run_reader *read
     watch(t, r);
 }
 
-/** Adds the next run to r if they touch. Returns whether it did. */
+/** Merges the next run of deleted keys into r if the two are adjacent. Returns whether it did. */
 static bool join(runs *t, run *r)
 {
     const run *above = r->next;

@@ -3,9 +3,9 @@
  * iterators skip them with one seek, in either direction. Otherwise the reader of a queue or stack
  * would pass all tombstones before the first item, each time, until a compaction removes them.
  *
- * 1. Each run has a sequence and a time. No key of the run is visible to a reader that is at or
- *    after both. A put into a run shortens the run when the put is reserved, which is before any
- *    reader can see the put.
+ * 1. Each run has a sequence and a time. A reader whose sequence and time are both at least the
+ *    run's sees no key of the run. A put into a run shortens the run when the put is reserved,
+ *    which is before any reader can see the put.
  * 2. An iterator knows only its own sequence. So it may extend a run only up to the first key that
  *    a newer put has written. For that, a run notes the lowest key that was put after its last
  *    extension.
@@ -30,7 +30,8 @@
 typedef struct kvi_lsm_run_reader {
     uint64_t seq;
     int64_t now_ms;
-    int64_t expired_ms; /* latest expiry among the expired keys that it has passed; 0: none */
+    /* Latest expiry among the expired keys that the iterator has passed; 0: none. */
+    int64_t expired_ms;
 } kvi_lsm_run_reader;
 
 /** Returns whether *key lies in a known run of deleted keys that the reader may skip. If so,
@@ -38,19 +39,19 @@ typedef struct kvi_lsm_run_reader {
  *  reader->expired_ms. */
 bool kvi_lsm_deleted_runs_find(kvi_lsm *l, kvi_lsm_run_reader *reader, bool down, kvi_buf *key);
 
-/** Records that the reader sees no key within the bounds, both of which are given, and extends the
- *  runs there. If `create` is set and no run includes keys.from, creates one. Does nothing if
- *  memory is lacking. */
+/** Records that the reader sees no key in the range `keys`, which must have both bounds, and
+ *  extends the runs of deleted keys there. If `create` is set and no run includes keys.from,
+ *  creates one. Does nothing if memory is lacking. */
 void kvi_lsm_deleted_runs_report(kvi_lsm *l, const kvi_lsm_run_reader *reader, kvi_lsm_bounds keys,
                                  bool create);
 
-/** Shortens the runs of deleted keys into which w puts a key. Called when w is reserved. Requires
- *  `write_lock`. */
+/** Shortens the runs of deleted keys into which w puts a key. Called when write w gets its sequence
+ *  numbers. Requires `write_lock`. */
 void kvi_lsm_deleted_runs_note(kvi_lsm *l, const kvi_lsm_write *w);
 
 /** Call these before and after a change that makes keys visible without a write (ingest.h). They
- *  forget all runs, and ignore later reports of iterators that may have missed those keys. The
- *  caller holds no lock. */
+ *  forget all known runs of deleted keys, and ignore later reports of iterators that may have
+ *  missed those keys. The caller holds no lock. */
 void kvi_lsm_deleted_runs_suspend(kvi_lsm *l);
 void kvi_lsm_deleted_runs_resume(kvi_lsm *l);
 

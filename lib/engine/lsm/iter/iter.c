@@ -1,11 +1,12 @@
 /*
- * The moves of an iterator, which reduce entries of all sequences to those visible at one sequence.
+ * The moves of an iterator, which filter all versions of the keys down to those visible at the
+ * iterator's sequence number.
  *
  * Moving forward, the entries of a key come newest first. The first entry at or below the
  * iterator's sequence decides whether the key is visible, and the key's other entries are skipped.
- * The entry is lent directly from the cursor. Moving backward, the entries come oldest first, and
- * the last one at or below that sequence decides. By the time that is known, the cursor has moved
- * on, so key and value are saved.
+ * A table's entry is returned without a copy, directly from the cursor. Moving backward, the
+ * entries come oldest first, and the last one at or below that sequence decides. By the time that
+ * is known, the cursor has moved on, so key and value are saved.
  *
  * Entries written meanwhile may appear under the cursor at any time. They are newer than the
  * iterator, and are skipped like others that are too new.
@@ -42,7 +43,8 @@ static bool on_saved_key(const kvi_lsm_iter *it)
     return it->c->valid && kvi_slice_eq(it->c->key, kvi_buf_slice(&it->key));
 }
 
-/* Copies key, which may be one that the iterator lent, to it->key. */
+/* Copies key, to it->key. The key may point into memory that the iterator has lent to its
+ * caller. */
 static int save_key(kvi_lsm_iter *it, kvi_slice key)
 {
     const uint8_t *from = key.data;
@@ -135,15 +137,17 @@ static int failed_before(const kvi_lsm_iter *it)
 
 /* --- deleted keys ------------------------------------------------------------------------- */
 
-/* An iterator skips the runs of deleted and expired keys that are known, and reports those that it
- * finds (deleted_runs.h). An iterator that skips damaged blocks does neither, because it does not
- * see all keys. */
+/* An iterator skips the cached runs of deleted and expired keys, and adds to the cache the runs
+ * that it finds (deleted_runs.h). An iterator that skips damaged blocks does neither, because it
+ * does not see all keys. */
 
 #define CREATE_AFTER 64u /* deleted keys in a row that are worth remembering as a run */
-#define FIRST_AFTER  16u /* like CREATE_AFTER, if they precede the first entry, as in a queue */
-#define ASK_AFTER    8u  /* after this many deleted keys in a row, look for a known run */
+/* Replaces CREATE_AFTER for deleted keys before the first entry, as in a queue. */
+#define FIRST_AFTER  16u
+/* After this many deleted keys in a row, look for a cached run of deleted keys to skip. */
+#define ASK_AFTER    8u
 
-/** Counts a deleted key. Returns true if the iterator has reached its limit of them. */
+/** Counts a skipped deleted key. Returns true if the iterator has now skipped as many as it may. */
 static inline bool takes_too_long(kvi_lsm_iter *it)
 {
     return KVI_UNLIKELY(it->skips_left > 0) && --it->skips_left == 0;
@@ -159,8 +163,8 @@ static inline void stretch_begin(kvi_lsm_iter *it)
 }
 
 /** Counts it->key as deleted, and now and then looks for a known run of deleted keys around it. If
- *  there is one, replaces it->key by the far end of that run, and returns true: the caller moves
- *  the cursor there. */
+ *  there is one, replaces it->key by the far end of that run, and returns true. The caller then
+ *  moves the cursor there. */
 static bool stretch_add(kvi_lsm_iter *it, bool down)
 {
     kvi_lsm_iter_stretch *s = &it->stretch;
@@ -178,7 +182,8 @@ static bool stretch_add(kvi_lsm_iter *it, bool down)
 }
 
 /** Reports the deleted keys that this move has passed, between stretch.start and it->key, so that
- *  later iterators skip them. The lower of the two keys is included, and must not be visible. */
+ *  later iterators skip them. The reported range includes the lower of the two keys, so that key
+ *  must have no visible value. */
 static inline void stretch_end(kvi_lsm_iter *it, bool down)
 {
     const kvi_lsm_iter_stretch *s = &it->stretch;
@@ -263,8 +268,8 @@ static int to_first(kvi_lsm_iter *it)
     return it->c->ops->first(it->c);
 }
 
-/* Returns whether the current entry of the cursor is the next visible one in the most common case:
- * it is a plain value with another key than the previous entry. */
+/* Returns true in the most common case, in which the cursor's current entry is the next visible
+ * one: it is a plain value, and its key differs from that of the previous entry. */
 static inline bool is_plain(const kvi_lsm_iter *it)
 {
     const kvi_cursor *c = it->c;
@@ -274,7 +279,8 @@ static inline bool is_plain(const kvi_lsm_iter *it)
 }
 
 /* Moves from the current entry to the next. A plain step within a memtable adds nothing to the
- * memtable's read cost (read_cost.c), so queues and scans of the newest keys cause no flush. */
+ * memtable's read cost (read_cost.c), so that neither queue workloads nor scans of the newest keys
+ * trigger a flush. */
 KVI_FLATTEN static inline int step_up(kvi_lsm_iter *it, kvi_lsm_content *found)
 {
     bool from_memtable = it->c->cached, plain;
@@ -325,7 +331,7 @@ static int move_up(kvi_lsm_iter *it, kvi_lsm_content *found)
 
 /* Returns the current entry of the cursor in *out, usually without a copy. Copies an entry of a
  * memtable, so that the iterator never pins the memtable. For a large value, charges its block to
- * the budget as lent memory. */
+ * the budget as memory that the application holds. */
 static int lend_entry(kvi_lsm_iter *it, const kvi_lsm_content *found, kvi_lsm_entry *out)
 {
     kvi_slice key = it->c->key, value = found->value;
@@ -389,7 +395,7 @@ static int to_last(kvi_lsm_iter *it)
 }
 
 /* Copies the current entry of the cursor into the iterator, if it is visible. Sets *live to whether
- * it is. */
+ * the entry is visible. */
 static int save_entry(kvi_lsm_iter *it, bool *live)
 {
     kvi_lsm_content content;
@@ -416,7 +422,7 @@ static int jump_over_key(kvi_lsm_iter *it, bool *live)
 }
 
 /* Moves the cursor backward over all entries of it->key, from the oldest on, and saves the visible
- * one. Sets *live if there is one. */
+ * one. Sets *live if the key has a visible value. */
 static int go_over_key(kvi_lsm_iter *it, bool *live)
 {
     unsigned passed = 0;
@@ -434,8 +440,8 @@ static int go_over_key(kvi_lsm_iter *it, bool *live)
     return err;
 }
 
-/* Reports the deleted keys that a backward move has passed. it->key is visible, so their range
- * begins just above it. */
+/* Reports the deleted keys that a backward move has passed. it->key is visible, so the range of
+ * deleted keys begins just above it->key. */
 static void stretch_end_above(kvi_lsm_iter *it)
 {
     if (it->stretch.start.len == 0 || kvi_buf_append(&it->key, "", 1) != KV_OK)
@@ -444,7 +450,8 @@ static void stretch_end_above(kvi_lsm_iter *it)
     it->key.len--;
 }
 
-/* Finds the first visible entry from the cursor's position backward, and saves it. */
+/* Searches backward from the cursor's position for the first visible entry, and saves that entry in
+ * the iterator. */
 static int find_down(kvi_lsm_iter *it)
 {
     bool live = false;

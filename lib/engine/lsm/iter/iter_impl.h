@@ -8,9 +8,10 @@
  * 2. `place` is the iterator's position relative to `c`.
  * 3. `key` is a copy of a key: the one last sought or skipped, the current one (ITER_ON_SAVED), or
  *    one from a memtable.
- * 4. The iterator lends bytes from its own buffers or from a block, never from a memtable. So while
- *    it is idle, other threads can take the view and the cursor from it (iter_release.c). Both are
- *    NULL then, and the next move opens others at the same sequence number.
+ * 4. The keys and values that the iterator returns come from its own buffers or from a block, never
+ *    from a memtable. So while it is idle, other threads can take the view and the cursor from it
+ *    (iter_release.c). Both are NULL then, and the next move opens others at the same sequence
+ *    number.
  */
 #ifndef KVI_LSM_ITER_IMPL_H
 #define KVI_LSM_ITER_IMPL_H
@@ -33,19 +34,21 @@ enum kvi_lsm_iter_position {
     ITER_ON_ENTRY,     /* on the current entry of `c` */
     ITER_ON_SAVED,     /* on the entry saved in `key` and `value`; `c` is before it */
     ITER_ON_KEY,       /* on the entry of `key`; the position of `c` does not matter */
-    ITER_FAILED        /* not positioned, until it is sought or renewed */
+    ITER_FAILED        /* not positioned, until the next seek or renewal */
 };
 
 /** The deleted and expired keys that one move has passed in a row (iter.c). */
 typedef struct kvi_lsm_iter_stretch {
     uint64_t deleted; /* number of keys passed */
-    uint64_t ask_at;  /* at this count, the iterator looks for a known run of deleted keys */
-    uint64_t worth;   /* from this count on, the keys are remembered as a new run */
-    kvi_buf start;    /* one of the first keys passed; empty: nothing to report */
+    /* When `deleted` reaches this, the iterator looks for a known run of deleted keys. */
+    uint64_t ask_at;
+    uint64_t worth; /* once `deleted` reaches this, the passed keys are cached as a new run */
+    kvi_buf start;  /* one of the first deleted keys that were passed; empty: no run to report */
     kvi_lsm_run_reader reader;
 } kvi_lsm_iter_stretch;
 
-/** The entries that the iterator can return from its current block alone (iter_span.h). */
+/** The entries that the iterator can return from its current block without consulting other cursors
+ *  (iter_span.h). */
 typedef struct kvi_lsm_span {
     kvi_sst_block_cursor *block; /* the block cursor under `c`; NULL: there is no span */
     uint64_t head_limit;         /* entries whose kvi_sst_head() is lower are in the span */
@@ -56,22 +59,27 @@ struct kvi_lsm_iter {
     kvi_lsm *l;
     kvi_lsm_view *view; /* the view that `c` iterates over, with a reference; NULL if `c` is NULL */
     kvi_cursor *c;
-    _Atomic bool busy;  /* a call is in progress */
+    _Atomic bool busy;  /* a call on the iterator is in progress */
     _Atomic bool asked; /* another thread has asked the iterator to release its view */
-    uint64_t asked_by;  /* the request that has set `asked`; requires `snapshot_lock` */
-    kvi_list link;      /* in kvi_lsm.iters */
-    /* The iterator's own snapshot, which keeps the entries at `seq` in later views. If the caller
-     * already has a snapshot at that sequence, `own` is not put on the engine's list. */
+    /* Number of the release request that has set `asked`; requires `snapshot_lock`. */
+    uint64_t asked_by;
+    kvi_list link; /* in kvi_lsm.iters */
+    /* The iterator's own snapshot, which keeps compactions from dropping the entries visible at
+     * `seq`. If the caller already has a snapshot at that sequence, `own` is not put on the
+     * engine's list. */
     kvi_lsm_snapshot own;
     /* A reference to the block of the entry that was last returned, or NULL. The reference is held
-     * if the value is large, or if another thread has taken away the view. */
+     * if the value is large, or if another thread has released the idle iterator's view. */
     kvi_sst_block *lent;
-    enum kvi_sst_scan how;   /* how `c` reads tables */
-    bool lazy;               /* `c` is not opened before the first move */
-    bool within_bounds_only; /* `c` omits parts of the view that have nothing within the bounds */
-    uint32_t spare;          /* number of sources of `c` that a full compaction would save */
-    uint64_t lost;           /* read cost of the `spare` sources, not charged yet (read_cost.c) */
-    int64_t lost_memtable;   /* read cost that a flush would have saved; may be negative */
+    enum kvi_sst_scan how; /* how `c` reads tables */
+    bool lazy;             /* `c` is not opened before the first move */
+    /* `c` omits tables, or parts of tables, that have no key within the bounds. */
+    bool within_bounds_only;
+    uint32_t spare; /* number of sources of `c` that a full compaction would eliminate */
+    /* Read cost of the sources that a compaction would eliminate, not reported yet
+     * (read_cost.c). */
+    uint64_t lost;
+    int64_t lost_memtable; /* read cost that a flush would have saved; may be negative */
     uint64_t seq;
     kvi_lsm_range_filter filter; /* the range tombstones that the iterator sees */
     /* `c` skips tables that range tombstones hide, so it is valid only at this sequence or above.
@@ -80,7 +88,7 @@ struct kvi_lsm_iter {
     kvi_buf from, to; /* copies of the bounds; empty: no bound */
     uint64_t to_head; /* keys with a lower kvi_slice_head() are below `to` */
     enum kvi_lsm_iter_position place;
-    int failure;          /* error of ITER_FAILED */
+    int failure;          /* the error code, if `place` is ITER_FAILED */
     char *failure_detail; /* error detail of `failure`, KVI_ERROR_DETAIL_MAX bytes; may be NULL */
     kvi_buf key, value;
     size_t charged; /* bytes of `value` that are charged to the budget as lent memory */
@@ -100,9 +108,9 @@ static inline kvi_slice kvi_lsm_iter_key(const kvi_lsm_iter *it)
     return it->span.block ? it->span.block->c.key : it->c->key;
 }
 
-/** Adds one seek to the read cost. Also lowers the cost that counts towards an early flush of the
- *  memtable, because after a flush each seek would search one more table. So a memtable that scans
- *  rarely meet is not flushed early. */
+/** Adds one seek to the read cost. Also lowers lost_memtable, the read cost that can trigger an
+ *  early flush, because after a flush each seek would search one more table. So a memtable is not
+ *  flushed early if scans rarely find entries in it. */
 static inline void kvi_lsm_iter_count_seek(kvi_lsm_iter *it)
 {
     it->lost += (uint64_t)it->spare * KVI_LSM_READ_COST_SEEK;
@@ -111,7 +119,7 @@ static inline void kvi_lsm_iter_count_seek(kvi_lsm_iter *it)
     it->lost_memtable -= 2 * (int64_t)KVI_LSM_READ_COST_MEMTABLE;
 }
 
-/** Adds one step to the read cost. */
+/** Adds the cost of one move to the next entry to the iterator's read cost. */
 static inline void kvi_lsm_iter_count_step(kvi_lsm_iter *it)
 {
     it->lost += (uint64_t)it->spare * KVI_LSM_READ_COST_NEXT;
@@ -165,11 +173,13 @@ int kvi_lsm_iter_resume(kvi_lsm_iter *it) KVI_NODISCARD;
 /** Asks all iterators to release their views. Returns the number of this request; 0: there is no
  *  iterator. */
 uint64_t kvi_lsm_iters_ask(kvi_lsm *l);
-/** Takes the views of the idle iterators that kvi_lsm_iters_ask() has asked. The caller must have
- *  executed kvi_os_thread_barrier() since that request. */
+/** Takes the views (pinned memtables and tables) away from the idle iterators that
+ *  kvi_lsm_iters_ask() has asked to release them. The caller must have executed
+ *  kvi_os_thread_barrier() since that request. */
 void kvi_lsm_iters_take_views(kvi_lsm *l, uint64_t request);
 
-/** Begins a call. Between calls, other threads may take the view and the cursor. */
+/** Marks the iterator as busy at the start of a call. Between calls, other threads may take away
+ *  its view and its cursor. */
 static inline void kvi_lsm_iter_enter(kvi_lsm_iter *it)
 {
     atomic_store_explicit(&it->busy, true, memory_order_relaxed);
@@ -182,16 +192,16 @@ static inline void kvi_lsm_iter_leave(kvi_lsm_iter *it)
     atomic_store_explicit(&it->busy, false, memory_order_release);
 }
 
-/** Prevents other threads from taking the view and the cursor until the call ends. The view and the
- *  cursor may be gone already. Called after kvi_lsm_iter_enter(). */
+/** Prevents other threads from releasing the iterator's view and cursor until the current iterator
+ *  call ends. Both may have been released already. Called after kvi_lsm_iter_enter(). */
 static inline void kvi_lsm_iter_claim(kvi_lsm_iter *it)
 {
     if (KVI_UNLIKELY(atomic_load_explicit(&it->asked, memory_order_acquire)))
         kvi_lsm_iter_keep_view(it);
 }
 
-/** Like kvi_lsm_iter_claim(), for a move: also makes sure that there is a cursor, and releases the
- *  block of the entry that the previous move returned. */
+/** Like kvi_lsm_iter_claim(), but for a move of the iterator. Also makes sure that the iterator has
+ *  a cursor, and releases the block of the entry that the previous move returned. */
 KVI_NODISCARD static inline int kvi_lsm_iter_ready(kvi_lsm_iter *it)
 {
     bool asked = atomic_load_explicit(&it->asked, memory_order_acquire);

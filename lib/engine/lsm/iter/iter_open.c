@@ -4,14 +4,15 @@
 #include "engine/lsm/iter/iter_impl.h"
 #include "system/base/check.h"
 
-/* A renewed iterator charges its accumulated read cost (read_cost.c) only once the cost is at least
- * this many bytes, because all threads share the counter. */
+/* A renewed iterator adds its accumulated read cost (read_cost.c) to the store's counter only if
+ * the cost is at least this many bytes. That avoids contention, because all threads share the
+ * counter. */
 #define LOST_PAID ((uint64_t)64 << 10)
 
 /* Returns the current view with a reference. If *seq is KVI_LSM_SEQ_LATEST, adds `own` to the list
  * of snapshots and sets *seq to its sequence. Otherwise the caller keeps a snapshot at *seq, and
  * `own` is not on the list. The view is loaded after the sequence, so that the view has all writes
- * up to that sequence (view.h, 2). */
+ * up to that sequence (view.h, rule 2). */
 static kvi_lsm_view *pin_view(kvi_lsm *l, uint64_t *seq, kvi_lsm_snapshot *own)
 {
     kvi_epoch_section section;
@@ -30,7 +31,7 @@ static kvi_lsm_view *pin_view(kvi_lsm *l, uint64_t *seq, kvi_lsm_snapshot *own)
     return view;
 }
 
-/* Takes a snapshot off the list if it is there. */
+/* Takes a snapshot off the engine's list of snapshots, if it is on that list. */
 static void unlist(kvi_lsm *l, kvi_lsm_snapshot *s)
 {
     kvi_os_mutex_lock(&l->snapshot_lock);
@@ -53,7 +54,8 @@ static void relist(kvi_lsm_snapshot *to, kvi_lsm_snapshot *from)
     }
 }
 
-/* Gives the iterator the time of its own snapshot, if it was opened or renewed at the latest state.
+/* If the iterator was opened or renewed at the latest state, makes it judge expiry by the time of
+ * its own snapshot.
  */
 static void take_time(kvi_lsm_iter *it, uint64_t seq)
 {
@@ -164,9 +166,9 @@ int kvi_lsm_iter_open_around(kvi_lsm *l, const kvi_lsm_bounds *b, kvi_lsm_iter *
 static void pay(kvi_lsm_iter *it)
 {
     kvi_lsm_read_cost_charge(it->l, it->lost);
-    /* Charges the memtable's cost, which may request a flush, only if there is no immutable
-     * memtable. Otherwise a flush is requested already, and readers must not retry a flush that
-     * fails. */
+    /* Charging the cost of reading the memtable may request a flush. So charge it only if there is
+     * no immutable memtable. Otherwise a flush is requested already, and readers must not retry a
+     * flush that fails. */
     if (it->lost_memtable > 0 && it->how != KVI_SST_ONE_PASS && it->view &&
         it->view->imm_count == 0)
         kvi_lsm_read_cost_charge_memtable(it->l, (uint64_t)it->lost_memtable);
@@ -175,8 +177,8 @@ static void pay(kvi_lsm_iter *it)
 }
 
 /* Renews the iterator in the most common case: the view and the bounds are unchanged, and there was
- * no range tombstone in this session. The iterator's reference keeps the view, so no other view can
- * have its address. Returns false, and changes nothing, in other cases. */
+ * no range tombstone in this session. Comparing view pointers is safe, because the iterator's
+ * reference keeps its view allocated. Returns false, and changes nothing, in other cases. */
 static bool renew_in_place(kvi_lsm_iter *it, uint64_t seq)
 {
     kvi_lsm *l = it->l;
@@ -225,7 +227,8 @@ static int renew(kvi_lsm_iter *it, const kvi_lsm_bounds *b, uint64_t seq)
         err = copy_bounds(b, &from, &to);
         bounds = (kvi_lsm_bounds){kvi_buf_slice(&from), kvi_buf_slice(&to)};
     }
-    /* If the view is unchanged, the existing cursor also returns entries written since. */
+    /* If the view is unchanged, the existing cursor also returns entries that were written after it
+     * was opened. */
     outdated = view != it->view || (b && it->within_bounds_only) || seq < it->filtered_from;
     if (!err && outdated && !it->lazy) {
         err = kvi_lsm_iter_open_cursor(it->l, view, &bounds, &filter, &o);

@@ -22,7 +22,7 @@
 #include "system/base/check.h"
 #include "system/os/thread.h"
 
-#define TAKEN_MAX 8u /* iterators handled at once under the lock */
+#define TAKEN_MAX 8u /* most iterators handled each time that the lock is taken */
 
 typedef struct taken {
     kvi_cursor *c;
@@ -49,8 +49,8 @@ void kvi_lsm_iter_end_loan(kvi_lsm_iter *it)
 /* --- on the iterator's thread ------------------------------------------------------------- */
 
 /* Makes the iterator's position depend only on the key of its entry, not on the cursor. If
- * `lending` is set, the caller may still use the entry, so its block is kept. Returns false if
- * there is no memory. */
+ * `lending` is set, the application may still use the returned entry, so the entry's block is kept.
+ * Returns false if there is no memory. */
 static bool position_on_key(kvi_lsm_iter *it, bool lending)
 {
     if (it->place == ITER_ON_ENTRY && !it->c->cached) {
@@ -130,8 +130,8 @@ uint64_t kvi_lsm_iters_ask(kvi_lsm *l)
     return request;
 }
 
-/* Returns whether the iterator was asked by this request or an earlier one, is idle, and has a view
- * that is not current. Requires `snapshot_lock`. */
+/* Returns whether the iterator was asked to release its view by this request or an earlier one, is
+ * idle, and has a view that is not current. Requires `snapshot_lock`. */
 static bool can_take(kvi_lsm *l, kvi_lsm_iter *it, uint64_t request)
 {
     return atomic_load(&it->asked) && it->asked_by <= request &&

@@ -39,7 +39,7 @@ static bool within(const sources *s, const kvi_version_file *f)
            (s->to.len == 0 || kvi_slice_cmp(f->smallest, s->to) < 0);
 }
 
-/* Completes the next source, which is a cursor over these files. In a one-pass scan, the cursor
+/* Sets up the iterator's next source as a cursor over these files. In a one-pass scan, the cursor
  * gets the scan's upper bound. Such a scan is usually short and has several sources, each of which
  * would otherwise read ahead far past the bound. */
 static int add_tables(sources *s, kvi_version_file *const *files, uint32_t count)
@@ -112,7 +112,8 @@ int kvi_lsm_iter_open_cursor(kvi_lsm *l, const kvi_lsm_view *v, const kvi_lsm_bo
         err = add_level(&s, v->version, level);
     KVI_ASSERT(s.count <= most);
     if (!err)
-        err = kvi_lsm_merge_cursor(l->mem, s.list, s.count, &out->c); /* a failure closes sources */
+        /* Closes the sources if it fails. */
+        err = kvi_lsm_merge_cursor(l->mem, s.list, s.count, &out->c);
     else
         for (uint32_t i = 0; i < s.count; i++)
             s.list[i]->ops->close(s.list[i]);

@@ -21,8 +21,8 @@
 #include "engine/lsm/iter/iter_impl.h"
 #include "system/base/shortcut.h"
 
-/** Ends the span before `key`. `key` is never below the current entry. So if it lacks the block's
- *  common prefix, it is above the whole block, and the span stays unchanged. */
+/** Ends the span before `key`. `key` is never below the current entry. So if `key` lacks the
+ *  block's common prefix, it is above the whole block, and the span stays unchanged. */
 static inline void kvi_lsm_span_limit(kvi_lsm_span *s, kvi_slice key)
 {
     size_t skip = s->block->layout.skip;
@@ -31,9 +31,10 @@ static inline void kvi_lsm_span_limit(kvi_lsm_span *s, kvi_slice key)
         s->head_limit = kvi_min_u64(s->head_limit, kvi_sst_head(key, skip));
 }
 
-/** Finds the following entries of the block that kvi_lsm_span_step() may return, after a move of
- *  iter.c has returned an entry. That move must have checked the entry against the range tombstones
- *  (it->filter), because the check positions each part of the filter at the entry's key. */
+/** Called after a move in iter.c has returned an entry. Determines which of the next entries in the
+ *  same block the fast path, kvi_lsm_span_step(), may return. That move must have checked the entry
+ *  against the range tombstones (it->filter), because the check positions each part of the filter
+ *  at the entry's key. */
 static inline void kvi_lsm_span_begin(kvi_lsm_iter *it)
 {
     kvi_sst_block_cursor *b = it->c->block;
@@ -62,8 +63,9 @@ static inline void kvi_lsm_span_begin(kvi_lsm_iter *it)
     }
 }
 
-/** Moves to the next entry of the span, and returns it in *out without a copy. Returns false if the
- *  span has ended. Called after kvi_lsm_iter_enter(). */
+/** Moves to the next entry of the span, the entries that the current block alone can supply, and
+ *  returns it in *out without a copy. Returns false if the span has ended. Called after
+ *  kvi_lsm_iter_enter(). */
 static inline bool kvi_lsm_span_step(kvi_lsm_iter *it, kvi_lsm_entry *out)
 {
     kvi_sst_block_cursor *b;
@@ -71,7 +73,8 @@ static inline bool kvi_lsm_span_step(kvi_lsm_iter *it, kvi_lsm_entry *out)
     uint32_t at, head;
     uint64_t seq;
 
-    /* While `asked` is set, another thread may change `place` and free the block. */
+    /* `asked` means that another thread wants this iterator's view released. That thread may change
+     * `place` and free the block. */
     if (atomic_load_explicit(&it->asked, memory_order_acquire) || it->place != ITER_ON_ENTRY)
         return false;
     b = it->span.block;

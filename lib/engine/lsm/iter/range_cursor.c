@@ -3,7 +3,8 @@
  * table, the cursor continues at the end of the range, or at the next table with newer entries. So
  * iterating over a range that was just deleted costs no more than iterating next to it.
  *
- * Entries that are hidden one by one, among newer ones, are left to the iterator. One thread.
+ * If a table mixes hidden entries with newer ones, the iterator must skip the hidden entries
+ * itself. One thread.
  */
 #include "engine/lsm/engine.h"
 #include "engine/lsm/range_read.h"
@@ -32,8 +33,8 @@ static void find_file(range_cursor *s, kvi_slice key)
         s->at = kvi_version_search(s->files, s->count - 1, key);
 }
 
-/* Returns the part of the filter with a tombstone that covers key and is newer than key's file, or
- * NULL. */
+/* Returns the part of the filter with a tombstone that covers `key` and is newer than all of the
+ * table that contains `key`, or NULL. */
 static const struct kvi_lsm_range_filter_part *find_hiding_part(range_cursor *s, kvi_slice key)
 {
     for (uint32_t i = 0; i < s->filter.count; i++) {
@@ -46,8 +47,8 @@ static const struct kvi_lsm_range_filter_part *find_hiding_part(range_cursor *s,
     return NULL;
 }
 
-/* Exposes the current entry of the wrapped cursor as this cursor's own. Every move ends with
- * this. */
+/* Exposes the current entry of the wrapped cursor as this cursor's own. Every move calls this
+ * function last. */
 static int settle(range_cursor *s, int err)
 {
     s->c.valid = !err && s->tables->valid;
@@ -61,8 +62,8 @@ static int settle(range_cursor *s, int err)
     return err;
 }
 
-/* Moves forward from the current entry, past all entries whose whole table is older than a range
- * tombstone that covers them. */
+/* Moves forward from the current entry, and skips each entry that is covered by a range tombstone
+ * newer than the entry's whole table. */
 static int settle_up(range_cursor *s, int err)
 {
     const struct kvi_lsm_range_filter_part *part;

@@ -7,12 +7,14 @@
 #include "engine/lsm/policy/requested.h"
 #include "system/base/retry.h"
 
-#define BYTE_NS        (KVI_SECOND_NS >> 22) /* pause per byte, for 4 MiB per second */
-/* The delay of the first rewrite, so that a session that only changes the key rewrites nothing. */
+/* Pause per re-encrypted byte, which limits the rate to 4 MiB per second. */
+#define BYTE_NS        (KVI_SECOND_NS >> 22)
+/* The delay before the first table is re-encrypted. A session that only changes the encryption key
+ * thus rewrites no table. */
 #define FIRST_PAUSE_NS KVI_SECOND_NS
 
-/* The pauses between attempts while disk space or damage prevents a rewrite. They are long, because
- * the obstacle may last for ever, and an idle device should rarely wake. */
+/* The pauses between attempts while disk space or damage prevents re-encrypting a table. They are
+ * long, because the obstacle may last for ever, and an idle device should rarely wake. */
 static const kvi_backoff BLOCKED_PAUSES = {.first_ns = 60 * KVI_SECOND_NS,
                                            .max_ns = 360 * KVI_SECOND_NS};
 

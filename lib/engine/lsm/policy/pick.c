@@ -1,11 +1,11 @@
 /*
- * Building and dividing picks; see pick.h.
+ * Builds and divides picks, the sets of input tables of compactions; see pick.h.
  */
 #include "engine/lsm/policy/pick.h"
 
 #include "system/base/check.h"
 
-/** The keys from smallest to largest. */
+/** The key range [smallest, largest]. */
 typedef struct extent {
     kvi_slice smallest, largest;
 } extent;
@@ -150,8 +150,8 @@ static bool reaches_past_damage(const kvi_version_file *f, const kvi_lsm_run *un
     return false;
 }
 
-/** Replaces the merge of one table with the next level by a split of that table, if the merge
- *  exceeds the limits. Does nothing if the split would give only one part. */
+/** If merging one table into the next level would exceed the limits, changes the pick to split that
+ *  table instead. Does nothing if the split would give only one part. */
 static void split(const kvi_lsm_pick_limits *limits, kvi_lsm_pick *pick)
 {
     const kvi_lsm_run *under = &pick->run[pick->level + 1];
@@ -169,9 +169,9 @@ static void split(const kvi_lsm_pick_limits *limits, kvi_lsm_pick *pick)
     pick->cover = cover;
 }
 
-/** Picks a step that takes one of these tables out of its level. If a damaged table with missing
- *  ranges in the next level prevents that, picks a step for the blocking tables of that level
- *  instead, so that the damaged table can move down. */
+/** Picks a compaction that takes one of these tables out of its level. The next level may have a
+ *  damaged table with missing ranges that prevents this. Then picks a compaction for the blocking
+ *  tables of that level instead, so that the damaged table can move down. */
 static bool clear_way(const kvi_version *v, const kvi_lsm_pick_limits *limits, uint32_t level,
                       kvi_lsm_run run, kvi_lsm_pick *out)
 {
@@ -195,7 +195,7 @@ static bool clear_way(const kvi_version *v, const kvi_lsm_pick_limits *limits, u
     return false;
 }
 
-/** Returns the oldest tables of level 0 that one compaction can read, or else the oldest one. */
+/** Returns as many of the oldest tables of level 0 as one compaction can read, but at least one. */
 static kvi_lsm_run oldest_tables(const kvi_version *v, const kvi_lsm_pick_limits *limits)
 {
     kvi_lsm_run run = {v->level[0].files + v->level[0].count - 1, 1};

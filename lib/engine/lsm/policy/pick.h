@@ -30,8 +30,8 @@ typedef struct kvi_lsm_run {
     uint32_t count;
 } kvi_lsm_run;
 
-/** The target size of new tables. A table that is larger than shape.table_bytes ends when it
- *  reaches either limit. */
+/** The target size of new tables. Once a table exceeds shape.table_bytes, it is finished when it
+ *  reaches either of these limits. */
 typedef struct kvi_lsm_table_size {
     uint64_t bytes, entries;
 } kvi_lsm_table_size;
@@ -41,11 +41,11 @@ typedef struct kvi_lsm_pick {
     uint32_t to;     /* level of the output: below `level`, or `level` itself */
     bool trivial;    /* trivial move: the tables go down unchanged, and only run[level] has any */
     bool join;       /* the input is several small tables, which become one (table_size.h) */
-    bool if_garbage; /* the input is one table, which stays if a rewrite would not change it */
-    bool converts;   /* the input is one table, which is rewritten for the newest secret */
+    bool if_garbage; /* the input is one table, which is rewritten only if that would change it */
+    bool converts;   /* the input is one table, which is re-encrypted with the newest secret */
     int compression; /* not 0: the input is one table, which is rewritten with this compression */
-    /* If not 0, a table is split: each output ends once more than this many bytes of the next level
-     * lie under it. */
+    /* If not 0, the compaction splits a table. Each output table ends once it overlaps more than
+     * this many bytes of the next level. */
     uint64_t cover;
     kvi_lsm_table_size size; /* size of the outputs; kvi_lsm_compact_choose() sets it */
     /* The input, borrowed from the version: files of the levels from `level` to `to`. */
@@ -54,12 +54,13 @@ typedef struct kvi_lsm_pick {
 
 /** The limits of the next compaction. */
 typedef struct kvi_lsm_pick_limits {
-    uint64_t usual_bytes; /* a larger pick is divided, as far as that is possible */
+    uint64_t usual_bytes; /* a larger compaction is divided, as far as that is possible */
     uint64_t max_bytes;   /* the disk space for the new tables */
     uint64_t spare_bytes; /* disk space beyond the reserve, for larger tables (table_size.h) */
-    uint64_t part_bytes;  /* overhead on disk of each further table; 0: it is negligible */
+    uint64_t part_bytes;  /* disk space that each additional table costs; 0: it is negligible */
     uint64_t table_bytes; /* a larger table size if the disk limits the number of files; or 0 */
-    uint32_t inputs;      /* limit of the level 0 tables, and of the levels, that are opened */
+    /* The most level 0 tables that a compaction opens, and also the most deeper levels. */
+    uint32_t inputs;
     bool may_join;
 } kvi_lsm_pick_limits;
 
@@ -76,7 +77,8 @@ uint64_t kvi_lsm_run_bytes(const kvi_lsm_run *run);
 void kvi_lsm_pick_merge(const kvi_version *v, uint32_t level, kvi_lsm_run top, uint32_t to,
                         kvi_lsm_pick *out);
 
-/** Picks tables to be rewritten within their level. Those of level 0 become one table. */
+/** Picks tables to be rewritten within their level. In level 0, the picked tables are merged into
+ *  one table. */
 void kvi_lsm_pick_rewrite(uint32_t level, kvi_lsm_run run, kvi_lsm_pick *out);
 
 /** Picks tables below level 0 that can move down unchanged. Returns false if there are none. */
@@ -86,16 +88,16 @@ bool kvi_lsm_pick_move(const kvi_version *v, kvi_lsm_pick *out);
  *  not be divided. */
 bool kvi_lsm_pick_fits(const kvi_lsm_pick *pick, const kvi_lsm_pick_limits *limits);
 
-/** Replaces a compaction that exceeds the limits by its first part. The first part is one of these:
- *  a compaction with fewer tables or fewer levels, a split of the input table, or a compaction that
- *  clears the way for level 0. Returns false, and leaves *pick undefined, if disk space or tables
- *  with missing ranges allow none of these. */
+/** Replaces a compaction that exceeds the limits by the first of the smaller steps that it divides
+ *  into. That step is one of these: a compaction with fewer tables or fewer levels, a split of the
+ *  input table, or a compaction that clears the way for level 0. Returns false, and leaves *pick
+ *  undefined, if disk space or tables with missing ranges allow none of these. */
 bool kvi_lsm_pick_divide(const kvi_version *v, const kvi_lsm_pick_limits *limits,
                          kvi_lsm_pick *pick);
 
-/** Returns the deepest level from 1 on in which no table overlaps these keys, or KVI_LSM_PICK_NONE.
- *  Skips busy_level, to which a compaction is writing. This finds the level for an ingested table,
- *  whose keys are in no other table (ingest.h). */
+/** Returns the deepest level other than level 0 in which no table overlaps these keys, or
+ *  KVI_LSM_PICK_NONE. Skips busy_level, to which a compaction is writing. This finds the level for
+ *  an ingested table, whose keys are in no other table (ingest.h). */
 uint32_t kvi_lsm_pick_free_level(const kvi_version *v, kvi_slice smallest, kvi_slice largest,
                                  uint32_t busy_level);
 

@@ -12,57 +12,64 @@
 /* A merge is due if it writes at most this many bytes for each 100 that it adds to an older run.
  * Merging two equal runs writes 200 bytes per 100 added, so they are not merged. */
 #define MERGE_PERCENT      150u
-#define READ_REWRITES      32u /* a merge for readers may write this many bytes per merged byte */
-#define DELETE_REWRITES    8u  /* bytes that may be written per deleted byte */
-/* The gain of a delete assumes an entry of at most this many bytes. Sampling finds larger garbage
+/* A merge that speeds up reads may write this many bytes per merged byte. */
+#define READ_REWRITES      32u
+#define DELETE_REWRITES    8u /* bytes that may be written per deleted byte */
+/* A delete is assumed to free at most this many bytes. Larger deleted entries are found by sampling
  * (garbage.h). */
 #define DELETE_ENTRY_BYTES 512u
 #define TIGHT_PERCENT      12u /* replaces shape.overwrite_percent on a full disk */
-#define LOW_SPACE_WEIGHT   4u  /* raises the worth of freeing space on a full disk */
-/* On a small disk that is full, the worth of splitting a table is divided by this, so that the
- * parts of earlier splits are merged first. */
+#define LOW_SPACE_WEIGHT   4u  /* on a full disk, freeing space counts this many times as much */
+/* On a small disk that is full, the score of a compaction that splits a table is divided by this,
+ * so that the parts of earlier splits are merged first. */
 #define SPLIT_PENALTY      1024
-/* Overwritten entries are ignored while they total less than 1 / this of a memtable. Otherwise a
- * small store would be rewritten with every flush. */
+/* Overwritten entries are ignored while they total less than a memtable's size divided by this
+ * number. Otherwise a small store would be rewritten with every flush. */
 #define REPLACED_PART      4u
-#define SMALL_PART         8u  /* tables below 1 / this of a memtable stay in level 0 */
-#define WEIGHT_LEAST_PART  16u /* a table about to expire keeps 1 / this of its merge gain */
+#define SMALL_PART         8u /* tables smaller than 1 / this of a memtable stay in level 0 */
+/* Merging a table that is about to expire still counts 1 / this of the usual gain. */
+#define WEIGHT_LEAST_PART  16u
 
-/** The search for the best candidate. */
+/** The state of a search for the best compaction to run next. */
 typedef struct search {
     const kvi_lsm_policy *p;
     const kvi_version *v;
-    uint64_t oldest_seq;       /* sequence of the oldest snapshot */
-    uint64_t replaced_percent; /* replaced entries, per 100 others, that are worth a merge */
-    bool full;                 /* level 0 is full */
+    uint64_t oldest_seq; /* sequence of the oldest snapshot */
+    /* A merge pays off at this many overwritten entries per 100 other entries. */
+    uint64_t replaced_percent;
+    bool full; /* level 0 is full */
     kvi_lsm_pick *best;
-    double worth;      /* the best candidate's gain per written byte; -1: there is none */
-    uint64_t read_due; /* the lowest read cost at which some candidate becomes due */
+    double worth; /* gain per written byte of the best compaction candidate; -1: no candidate */
+    /* The lowest accumulated read cost that would make some candidate compaction worth running. */
+    uint64_t read_due;
 } search;
 
 /* --- what a candidate gains --------------------------------------------------------------- */
 
-/** Sums over the tables of a candidate. */
+/** Sums over the tables of a candidate compaction. */
 typedef struct tally {
     uint64_t bytes, entries, largest_run, newest_value;
     /* The bytes that the merge adds to an older run: `merged` between levels, and `merged_level0`
      * within level 0. Each run contributes its own size or the total size of the runs above it,
      * whichever is less. */
     uint64_t merged, merged_level0;
-    uint64_t written; /* like `bytes`, without the entries below level 0 that overwrite nothing */
+    /* Like `bytes`, but entries below level 0 count only if they overwrite an older entry. */
+    uint64_t written;
     /* Both fields are like `merged`, but give less weight to runs that expire soon. In addition,
      * merged_written measures the upper runs by `written`, and so leaves out ingested runs. */
     uint64_t merged_living, merged_written;
-    double life_ms;           /* longest time until one of the candidate's tables expires, or 0 */
-    double weight;            /* weight of the candidate's oldest run: see weigh_by_life() */
+    double life_ms; /* longest time to expiry among the tables of the candidate merge, or 0 */
+    /* Weight of the oldest sorted run in this candidate compaction; see weigh_by_life(). */
+    double weight;
     uint64_t replaced, stale; /* bytes of overwritten entries, and of expired ones */
     uint64_t deletes;         /* number of deletes that no snapshot needs */
-    uint64_t deleted; /* estimated bytes that `deletes` free, by their tables' average entry */
+    /* Bytes that `deletes` free, estimated from the average entry size of their tables. */
+    uint64_t deleted;
     uint64_t oldest_delete;
-    /* Number of sorted runs that readers no longer search after the merge. A part of a level counts
-     * by its share of the level's bytes. */
+    /* Number of sorted runs that readers no longer search after the merge. If only a part of a
+     * level is merged, it counts as a fraction of a run: its share of the level's bytes. */
     double runs;
-    double read_cost; /* what the runs that the merge removes have cost readers so far */
+    double read_cost; /* the read cost so far of the sorted runs that this merge would remove */
 } tally;
 
 /** Returns the bytes of the entries that may replace older ones. */
@@ -83,10 +90,10 @@ static double life_ms(const search *s, const kvi_version_file *f)
     return end_ms > now_ms && end_ms != KVI_SST_EXPIRY_NEVER ? (double)end_ms - (double)now_ms : 0;
 }
 
-/* Returns whether half of the table has expired, even for the snapshots. Usually only snapshots
- * that see the whole table count, because older ones may keep few of its values. But if the table
- * was already half expired when a rewrite created it, every snapshot that sees any of it counts.
- * The next rewrite then waits until these snapshots have ended. */
+/* Returns whether half of the table has expired, even for the snapshots. Usually this considers
+ * only snapshots that see the whole table, because older snapshots may keep few of its values. But
+ * if the table was already half expired when a rewrite created it, every snapshot that sees any of
+ * it counts. The next rewrite then waits until these snapshots have ended. */
 static bool is_half_expired(const search *s, const kvi_version_file *f)
 {
     int64_t stale_ms = atomic_load(&f->stale_ms);
@@ -109,7 +116,7 @@ static void weigh_by_life(const search *s, const kvi_lsm_run *run, tally *t)
     for (uint32_t i = 0; t->life_ms > 0 && i < run->count; i++) {
         double share = life_ms(s, run->files[i]) / t->life_ms;
 
-        /* A share of 0 means that the table never expires, or that its life has ended. */
+        /* A share of 0 means that the table never expires, or that its expiry time has passed. */
         if (share > 0 || is_half_expired(s, run->files[i]))
             lost += (double)run->files[i]->size * (1 - share * share * share);
     }
@@ -140,8 +147,9 @@ static void count_gains(const search *s, uint32_t level, const kvi_version_file 
         t->read_cost += share * (double)(s->p->read_cost - f->read_cost_before);
 }
 
-/** Adds up the sizes and gains of a candidate. If it will be `divided`, only the top run is sure to
- *  take part, so the gains of the others do not count. */
+/** Adds up the sizes and gains of a candidate compaction. If `divided` is set, it will be split
+ *  into steps. Only its top sorted run is then sure to take part, so the gains of the other runs do
+ *  not count. */
 static tally tally_of(const search *s, const kvi_lsm_pick *pick, bool divided)
 {
     uint64_t all = kvi_lsm_pick_bytes(pick);
@@ -177,8 +185,9 @@ static tally tally_of(const search *s, const kvi_lsm_pick *pick, bool divided)
     return t;
 }
 
-/** Returns the gain of having fewer sorted runs. Level 0 gains nothing until it is full, and then
- *  gains its own size. Ingested runs count only when level 0 is full and level 1 is occupied. */
+/** Returns how much a candidate compaction gains by leaving fewer sorted runs. Merging level 0
+ *  gains nothing until that level is full; the gain is then the level's size. Ingested runs count
+ *  only when level 0 is full and level 1 is occupied. */
 static uint64_t merge_gain(const search *s, const kvi_lsm_pick *pick, const tally *t)
 {
     bool levels_taken = s->full && s->v->level[1].count > 0;
@@ -190,8 +199,9 @@ static uint64_t merge_gain(const search *s, const kvi_lsm_pick *pick, const tall
     return kvi_lsm_run_bytes(&pick->run[0]) + merged / 100 * MERGE_PERCENT;
 }
 
-/** Returns the gain of freeing disk space. `deepest` says that no deeper table can join the
- *  candidate, so that its overwrites and deletes meet all entries that they hide. */
+/** Returns the benefit of the disk space that a candidate compaction would free. `deepest` says
+ *  that no deeper table can be added to the compaction. Its input then has all entries that its
+ *  overwrites and deletes hide. */
 static uint64_t space_gain(const search *s, const kvi_lsm_pick *pick, const tally *t, bool deepest)
 {
     uint64_t replaced = kvi_min_u64(t->replaced, t->bytes - t->largest_run), gain = 0;
@@ -205,8 +215,9 @@ static uint64_t space_gain(const search *s, const kvi_lsm_pick *pick, const tall
     return gain;
 }
 
-/** Returns what the candidate's runs have cost readers, if that pays for the merge. Otherwise
- *  returns 0, and lowers s->read_due to the read cost at which the merge will pay. */
+/** Returns the read cost that the sorted runs of a candidate compaction have caused, if that cost
+ *  is high enough to justify the merge. Otherwise returns 0, and lowers s->read_due to the read
+ *  cost at which the merge will pay. */
 static double read_gain(search *s, const tally *t)
 {
     double lacking = (double)t->bytes - t->read_cost;
@@ -218,9 +229,10 @@ static double read_gain(search *s, const tally *t)
     return lacking > 0 ? 0 : t->read_cost;
 }
 
-/** Returns whether a candidate that reaches the oldest data may free any space. Deletes free no
- *  space while there is a snapshot that is older than all the deletes and sees every value.
- *  Overwrites count while the upper levels together exceed TIGHT_PERCENT of the last level. */
+/** Returns whether a candidate merge that includes the oldest data may free any space. Deletes free
+ *  no space while there is a snapshot that is older than all the deletes and sees every value.
+ *  Overwritten entries count as freeable while the upper levels together exceed TIGHT_PERCENT of
+ *  the last level. */
 static bool may_free(const search *s, const tally *t)
 {
     uint64_t last = s->v->level[KVI_LSM_LAST_LEVEL].bytes;
@@ -276,7 +288,8 @@ static void judge(search *s, const kvi_lsm_pick *pick, bool deepest)
 
     if (worth < 1 && !needed)
         return;
-    if (divided && worth > 1) /* prefer candidates that fit in one piece, which cost less */
+    /* Prefer compactions that need not be divided into steps, which cost less. */
+    if (divided && worth > 1)
         worth = 1;
     if (frees)
         worth *= LOW_SPACE_WEIGHT;
@@ -287,8 +300,8 @@ static void judge(search *s, const kvi_lsm_pick *pick, bool deepest)
         offer_as_last_resort(s, pick, &t);
 }
 
-/** Judges the merge of the tables `top` down to level `to`, and their merges down to each deeper
- *  level. */
+/** Rates several candidate compactions of the tables `top`: their merge down to level `to`, and
+ *  their merge down to each deeper level. */
 static void judge_depths(search *s, uint32_t level, kvi_lsm_run top, uint32_t to)
 {
     kvi_lsm_pick pick, next;
@@ -299,7 +312,7 @@ static void judge_depths(search *s, uint32_t level, kvi_lsm_run top, uint32_t to
 
         pick = next;
         if (level > 0 && top.count > 1 && !kvi_lsm_pick_fits(&pick, &s->p->limits))
-            return; /* too large: judge_level() tries the halves of `top`, too */
+            return; /* the merge is too large; judge_level() also tries each half of `top` */
         if (!deepest) {
             kvi_lsm_pick_merge(s->v, level, top, pick.to + 1, &next);
             deepest = pick.to > level && kvi_lsm_pick_has_missing_ranges(&next);
@@ -311,7 +324,8 @@ static void judge_depths(search *s, uint32_t level, kvi_lsm_run top, uint32_t to
     } while (pick.to < KVI_LSM_LAST_LEVEL);
 }
 
-/** Judges the whole level, its halves, and so on down to each table. */
+/** Evaluates as compaction candidates the whole level, then its halves, and so on down to single
+ *  tables. */
 static void judge_level(search *s, uint32_t level)
 {
     const kvi_lsm_run all = kvi_lsm_run_of(s->v, level);
@@ -335,8 +349,9 @@ static bool disjoint(const kvi_lsm_run *run)
     return true;
 }
 
-/** Narrows the best pick, which has only disjoint tables of level 0, to its oldest tables. If these
- *  have the store's compression, they move down unchanged. Otherwise they are rewritten. */
+/** Narrows the chosen compaction, whose input is only disjoint tables of level 0, to its oldest
+ *  tables. If these have the store's compression, they move down unchanged. Otherwise they are
+ *  rewritten. */
 static void move_level0(search *s)
 {
     const kvi_lsm_run all = s->best->run[0];
@@ -350,9 +365,9 @@ static void move_level0(search *s)
     s->best->trivial = moves;
 }
 
-/** Judges the candidates of level 0. Small tables are merged within level 0, because in a level of
- *  their own they would soon force a merge of large runs. Small tables move to a deeper level only
- *  if that leaves a single run, or if they cannot be merged within level 0. */
+/** Rates the candidate compactions of level 0. Small tables are merged within level 0, because in a
+ *  level of their own they would soon force a merge of large runs. Small tables move to a deeper
+ *  level only if that leaves a single run, or if they cannot be merged within level 0. */
 static void judge_level0(search *s)
 {
     const kvi_lsm_run all = kvi_lsm_run_of(s->v, 0);
@@ -374,7 +389,7 @@ static void judge_level0(search *s)
 }
 
 /** Offers the best merge of small neighbouring tables of a level. kvi_lsm_pick_join() has already
- *  decided that it is worth its cost. */
+ *  decided that the merge is worth its cost. */
 static void offer_join(search *s, uint32_t level)
 {
     kvi_lsm_pick pick;
@@ -394,9 +409,9 @@ static double hidden_worth(const kvi_version_file *f)
     return (double)(count * DELETE_REWRITES) / KVI_VERSION_FILE_POINTS;
 }
 
-/** Judges the rewrite of each table that range tombstones overlap. Range tombstones apply to every
- *  level, so a merge with deeper tables would gain no more than a rewrite in place. If `too_many`
- *  is set, the gain is the number of tombstones, not the space. */
+/** For each table that range tombstones overlap, rates a rewrite as a candidate for compaction.
+ *  Range tombstones apply to every level, so a merge with deeper tables would gain no more than a
+ *  rewrite in place. If `too_many` is set, the gain is the number of tombstones, not the space. */
 static void judge_ranges(search *s, bool too_many)
 {
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
@@ -417,7 +432,8 @@ static void judge_ranges(search *s, bool too_many)
         }
 }
 
-/** Returns the compression for which a rewrite of the table is due, or 0. */
+/** If the table should be rewritten with another compression, returns that compression. Otherwise
+ *  returns 0. */
 static int due_compression(const kvi_lsm_policy *p, const kvi_version_file *f)
 {
     if (f->size <= p->loosen_bytes && atomic_load(&f->decoded) >= kvi_version_file_decoded_limit(f))
@@ -425,9 +441,9 @@ static int due_compression(const kvi_lsm_policy *p, const kvi_version_file *f)
     return p->must_tighten && f->loose ? p->compression : 0;
 }
 
-/** Picks a table to be rewritten with faster compression for its readers, or with the store's own
- *  to save space. The table is never split, because its parts would lose the reason for their
- *  rewrite. */
+/** Picks a table to be rewritten with faster compression for its readers, or with the store's
+ *  configured compression to save space. The table is never split, because its parts would not
+ *  remember why they need a rewrite. */
 static void pick_compression(const kvi_lsm_policy *p, const kvi_version *v, kvi_lsm_pick *out)
 {
     for (uint32_t level = KVI_LSM_LEVELS; level-- > 0;)
@@ -444,7 +460,7 @@ static void pick_compression(const kvi_lsm_policy *p, const kvi_version *v, kvi_
         }
 }
 
-/** Picks the oldest table that is due to be encrypted with the newest secret. The new table must
+/** Picks the oldest table that is due to be re-encrypted with the newest secret. The new table must
  *  fit into the disk space beyond the reserve, because a checkpoint may keep the old file, and then
  *  the rewrite frees nothing. */
 static void pick_conversion(const kvi_lsm_policy *p, const kvi_version *v, kvi_lsm_pick *out)
@@ -502,8 +518,8 @@ uint64_t kvi_lsm_policy_pick(const kvi_lsm_policy *p, const kvi_version *v, kvi_
     }
     if (v->level[0].count > 0)
         judge_level0(&s);
-    /* A full level 0 goes first, so that the rewrites for a wide range delete do not throttle
-     * writers. */
+    /* Compacting a full level 0 has priority over range deletes. Otherwise the rewrites for a wide
+     * range delete would throttle writers. */
     if (!s.full || out->level == KVI_LSM_PICK_NONE)
         judge_ranges(&s, false);
     if (out->level == KVI_LSM_PICK_NONE)

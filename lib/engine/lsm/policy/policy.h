@@ -11,25 +11,32 @@
 
 struct kvi_lsm_retention;
 
-/** The state of the engine beside its tables. */
+/** What the compaction policy needs to know about the engine, besides its tables. */
 typedef struct kvi_lsm_policy {
     const kvi_lsm_sizes *shape;
     const struct kvi_lsm_retention *readers; /* the snapshots and the present time */
     kvi_lsm_pick_limits limits;
     uint64_t free_bytes;      /* disk space beyond the reserve */
     uint64_t available_bytes; /* if low_space: all disk space that new tables can get */
-    uint64_t read_cost; /* bytes that one extra run has cost this session's readers; 0: ignored */
-    uint64_t convert_below; /* a table with a lower number is due for the newest secret; 0: none */
-    /* Tables up to this size may be rewritten with faster compression; 0: none may. */
+    /* What one extra sorted run has cost this session's readers, expressed in bytes that a
+     * compaction writes; 0: ignored. */
+    uint64_t read_cost;
+    /* Tables with lower file numbers are to be re-encrypted with the newest key; 0: none. */
+    uint64_t convert_below;
+    /* Tables of up to this many bytes may be rewritten with lighter compression, so that reads are
+     * faster. 0 disables that. */
     uint64_t loosen_bytes;
     uint32_t level0_full; /* number of tables that fill level 0, at least 1 */
-    int compression;      /* the store's setting; a table may have been written with another */
-    bool must_tighten;    /* tables stored larger for faster reads must be compressed again */
-    bool quiet;           /* there are hardly any writes, so level 0 may not fill soon */
-    bool few_replaced;    /* the last sampling has found few overwritten or deleted values */
+    /* The store's compression setting; a table may have been written with another setting. */
+    int compression;
+    /* Tables that were compressed less, for faster reads, must be fully compressed again. */
+    bool must_tighten;
+    bool quiet; /* there are hardly any writes, so level 0 may not fill soon */
+    /* The last sampling of the tables has found few overwritten or deleted values. */
+    bool few_replaced;
     bool low_space;
-    /* Puts may free space: the caller deletes by puts, or the store is in memory, where puts wait
-     * for the space of replaced values. */
+    /* True if puts may free space. That is so if the caller deletes by putting small values. It is
+     * also so in an in-memory store, where puts wait until overwritten values are freed. */
     bool puts_free;
 } kvi_lsm_policy;
 
@@ -37,9 +44,9 @@ typedef struct kvi_lsm_policy {
  *  returns the read cost at which one becomes due, or UINT64_MAX. */
 uint64_t kvi_lsm_policy_pick(const kvi_lsm_policy *p, const kvi_version *v, kvi_lsm_pick *out);
 
-/** Picks the rewrite of the table that keeps the most range tombstones alive for its size, for a
- *  store that has too many. Returns false, and no compaction in *out, if no rewrite can release
- *  one. */
+/** Called if a store has too many range tombstones. Picks a rewrite of the table that, relative to
+ *  its size, keeps the most of them from being dropped. Returns false, and no compaction in *out,
+ *  if no rewrite can release one. */
 bool kvi_lsm_policy_pick_for_ranges(const kvi_lsm_policy *p, const kvi_version *v,
                                     kvi_lsm_pick *out);
 

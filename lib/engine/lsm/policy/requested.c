@@ -92,7 +92,7 @@ static bool is_covered(const kvi_lsm_request *r, const kvi_version_file *f)
            (r->keys.to.len == 0 || kvi_slice_cmp(f->smallest, r->keys.to) < 0);
 }
 
-/** Returns the adjacent tables of the request from `at` on. */
+/** Returns the consecutive tables of the level, from index `at` on, that the request covers. */
 static kvi_lsm_run covered_from(const kvi_lsm_request *r, const kvi_version *v, uint32_t level,
                                 uint32_t at)
 {
@@ -103,7 +103,8 @@ static kvi_lsm_run covered_from(const kvi_lsm_request *r, const kvi_version *v, 
     return run;
 }
 
-/** Returns whether a table of the request needs a step that no damaged table prevents. */
+/** Returns whether the request still has to compact this table, and no damaged table prevents
+ *  that. */
 static bool needs_step(const kvi_lsm_request *r, const kvi_version *v, uint32_t level, uint32_t at)
 {
     static const kvi_lsm_pick_limits none = {
@@ -111,9 +112,10 @@ static bool needs_step(const kvi_lsm_request *r, const kvi_version *v, uint32_t 
     kvi_version_file **f = &v->level[level].files[at];
     kvi_lsm_pick step;
 
-    /* A table of the last level is done if it was written or checked since the request began. That
-     * includes a table that the policy has rewritten for faster reads (`loose`). Otherwise the
-     * request and the policy could undo each other's compression without end. */
+    /* A request skips a table of the last level if that table was written or checked since the
+     * request began. That includes a table that the policy has rewritten for faster reads
+     * (`loose`). Otherwise the request and the policy could recompress the table back and forth
+     * without end. */
     if (level == KVI_LSM_LAST_LEVEL && kvi_max_u64((*f)->number, (*f)->checked) >= r->first_file &&
         ((*f)->has_compression || (*f)->loose || !r->waiter))
         return false;
@@ -122,7 +124,8 @@ static bool needs_step(const kvi_lsm_request *r, const kvi_version *v, uint32_t 
     return kvi_lsm_pick_divide(v, &none, &step);
 }
 
-/** Picks a step for a table that needs one, unless there is no space for it. */
+/** Picks the next compaction of a table that the request r still has to process, unless there is no
+ *  disk space for that compaction. */
 static void pick_step(const kvi_lsm_request *r, const kvi_version *v,
                       const kvi_lsm_pick_limits *limits, uint32_t level, uint32_t at,
                       kvi_lsm_pick *out)
@@ -132,8 +135,8 @@ static void pick_step(const kvi_lsm_request *r, const kvi_version *v,
 
     if (level < KVI_LSM_LAST_LEVEL)
         top = level == 0 ? kvi_lsm_run_of(v, 0) : covered_from(r, v, level, at);
-    /* A wide request takes the rest of the level. Smaller steps would rewrite the deeper tables at
-     * their edges twice. */
+    /* With r->wide, take all remaining tables of the level. With smaller steps, each deeper table
+     * that spans the boundary between two steps would be rewritten twice. */
     if (r->wide && level > 0 && level < KVI_LSM_LAST_LEVEL)
         top.count = v->level[level].count - at;
     kvi_lsm_pick_merge(v, level, top, KVI_LSM_LAST_LEVEL, &step);
@@ -154,15 +157,16 @@ static void pick_join(const kvi_lsm *l, const kvi_lsm_request *r, const kvi_vers
     }
 }
 
-/** Returns whether the request must rewrite f because it lacks the newest secret. The rewrite is
- *  needed even if a damaged table keeps f from moving to a deeper level. */
+/** Returns whether the request must rewrite f because f is not encrypted with the newest key. The
+ *  rewrite is needed even if a damaged table keeps f from moving to a deeper level. */
 static bool needs_secret(const kvi_lsm *l, const kvi_lsm_request *r, const kvi_version_file *f)
 {
     return kvi_crypt_is_old(l->store.crypt, f->number) &&
            (f->number == r->table || is_covered(r, f)) && !atomic_load(&f->incomplete);
 }
 
-/** Picks a table that needs_secret() for a rewrite in its level, unless none fits the disk. */
+/** Picks a table to re-encrypt with the newest key, within its level. Picks nothing if the disk has
+ *  no space for any such rewrite. */
 static void pick_old(const kvi_lsm *l, const kvi_lsm_request *r, const kvi_version *v,
                      const kvi_lsm_pick_limits *limits, kvi_lsm_pick *out)
 {
@@ -181,7 +185,8 @@ static void pick_old(const kvi_lsm *l, const kvi_lsm_request *r, const kvi_versi
         }
 }
 
-/** Returns the size of the tables that need a step. */
+/** Returns the total size of the tables that the request still has to compact, check or
+ *  re-encrypt. */
 static uint64_t bytes_left(const kvi_lsm *l, const kvi_lsm_request *r, const kvi_version *v)
 {
     uint64_t left = 0;
@@ -199,7 +204,8 @@ static uint64_t bytes_left(const kvi_lsm *l, const kvi_lsm_request *r, const kvi
 void kvi_lsm_request_pick(const kvi_lsm *l, const kvi_lsm_request *r, const kvi_version *v,
                           const kvi_lsm_pick_limits *limits, kvi_lsm_pick *out)
 {
-    /* Steps are short, so that the caller can report progress or stop. */
+    /* Each compaction of the request is kept small, so that the caller can report progress or
+     * stop. */
     kvi_lsm_pick_limits step = *limits;
 
     if (!r->wide)
@@ -214,8 +220,8 @@ void kvi_lsm_request_pick(const kvi_lsm *l, const kvi_lsm_request *r, const kvi_
     }
 }
 
-/** Returns whether the request must wait because replaced tables with an old secret are not deleted
- *  yet. If so, makes the task run again soon. Gives up after POLLS_MAX checks. */
+/** Returns whether the request must wait because replaced tables that are encrypted with an old key
+ *  are not deleted yet. If so, makes the task run again soon. Gives up after POLLS_MAX checks. */
 static bool awaits_deletions(kvi_lsm *l, kvi_lsm_request *r, const kvi_version *v)
 {
     const kvi_lsm_conversion *c = &l->conversion;
@@ -231,7 +237,7 @@ static bool awaits_deletions(kvi_lsm *l, kvi_lsm_request *r, const kvi_version *
     return true;
 }
 
-/** Returns the result of a request that has no further step. */
+/** Returns the result of a compaction request that has no steps left. */
 static int result_of(kvi_lsm *l, const kvi_lsm_request *r)
 {
     if (r->left > 0)

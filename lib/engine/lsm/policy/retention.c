@@ -31,7 +31,8 @@ int kvi_lsm_retention_init(kvi_lsm_retention *s, kvi_lsm *l, kvi_lsm_has_older_f
     kvi_buf_init(&s->snapshots, l->mem);
     kvi_buf_init(&s->key, l->mem);
     kvi_buf_init(&s->times, l->mem);
-    s->now_ms = kvi_lsm_now_ms(l); /* read first, so any snapshot missed below has a later time */
+    /* Read before the snapshots, so a snapshot that is missed below has a later time. */
+    s->now_ms = kvi_lsm_now_ms(l);
     s->kept_from = UINT64_MAX;
     s->beneath = beneath;
     s->user = user;
@@ -124,7 +125,8 @@ uint64_t kvi_lsm_retention_cleared_seq(const kvi_lsm_retention *s, uint64_t seq_
                      : 0;
 }
 
-/** Returns the oldest range tombstone that hides the entry. */
+/** Returns the sequence of the oldest range tombstone that hides the entry, or
+ *  KVI_RANGE_TOMBSTONE_NONE. */
 static uint64_t next_range(kvi_lsm_retention *s, kvi_slice key, uint64_t seq)
 {
     uint64_t next = KVI_RANGE_TOMBSTONE_NONE;
@@ -166,8 +168,8 @@ int kvi_lsm_retention_check(kvi_lsm_retention *s, kvi_slice key, uint64_t *tag, 
     *keep = !hidden;
     if (hidden || !deletes(s, *tag, *value))
         return KV_OK;
-    /* A delete can go only if no snapshot is older, and nothing lies beneath. Otherwise the delete
-     * is needed to hide an older entry that is kept. */
+    /* A delete can be dropped only if no snapshot is older than it, and no deeper table may have
+     * its key. Otherwise the delete is needed to hide an older entry that is kept. */
     if (seq <= snapshot_at(s, 0) && !s->beneath(s->user, key)) {
         *keep = false;
         return KV_OK;

@@ -18,15 +18,18 @@
 #include "engine/memtable/range_tombstones.h"
 #include "system/base/buf.h"
 
-/** Returns whether a table that is not part of the input may have an older entry of key. */
+/** Returns whether a table that is not part of the compaction's input may have an older entry of
+ *  key. */
 typedef bool kvi_lsm_has_older_fn(void *user, kvi_slice key);
 
 typedef struct kvi_lsm_retention {
-    kvi_buf snapshots; /* uint64_t each, ascending; the last is the newest readable sequence */
-    /* One int64_t for each element of `snapshots` except the last. It is the earliest time among
-     * that snapshot and all following ones. */
+    /* The snapshots' sequence numbers (uint64_t), ascending; the last element is the newest
+     * readable sequence. */
+    kvi_buf snapshots;
+    /* One int64_t for each element of `snapshots` except the last. Each is the minimum of the times
+     * of that snapshot and of all later snapshots in the array. */
     kvi_buf times;
-    uint64_t kept_from; /* every sequence from this one on counts as a snapshot */
+    uint64_t kept_from; /* every sequence from this one on is treated as if a snapshot read at it */
     int64_t now_ms;
     kvi_lsm_has_older_fn *beneath;
     void *user;
@@ -35,7 +38,9 @@ typedef struct kvi_lsm_retention {
     uint64_t newer; /* sequence of the previous entry */
     /* Borrowed, set after init: range tombstones that hide entries, or NULL. */
     const kvi_range_tombstones *ranges;
-    uint32_t places[KVI_RANGE_RUNS_MAX]; /* the previous entry's fragment in each run of `ranges` */
+    /* For each sorted run of `ranges`, the index of the key interval (fragment) that had the
+     * previous entry. */
+    uint32_t places[KVI_RANGE_RUNS_MAX];
 } kvi_lsm_retention;
 
 /** Records the snapshots that exist now. The caller calls kvi_lsm_retention_deinit(), even after a
@@ -44,15 +49,17 @@ int kvi_lsm_retention_init(kvi_lsm_retention *s, kvi_lsm *l, kvi_lsm_has_older_f
                            void *user) KVI_NODISCARD;
 void kvi_lsm_retention_deinit(kvi_lsm_retention *s);
 
-/** Returns whether there is a snapshot at or above seq and below newer. Also returns true if both
- *  are above the latest published sequence, because a snapshot between them may still be taken. */
+/** Returns whether there is a snapshot at or above `seq` and below `newer`. Also returns true if
+ *  both sequences are above the latest published sequence, because a snapshot between them may
+ *  still be taken. */
 bool kvi_lsm_retention_has_snapshot(const kvi_lsm_retention *s, uint64_t seq, uint64_t newer);
 
-/** Returns the oldest snapshot at or above seq, or else the latest published sequence. */
+/** Returns the sequence of the oldest snapshot at or above seq. If there is none, returns the
+ *  latest published sequence. */
 uint64_t kvi_lsm_retention_first_reader(const kvi_lsm_retention *s, uint64_t seq);
 
-/** Returns the value of kvi_version_file.cleared_seq for a table of kept entries. seq_min: the
- *  lowest sequence in the table. */
+/** Returns the value of kvi_version_file.cleared_seq for a new table with the entries that s has
+ *  kept. seq_min: the lowest sequence in the table. */
 uint64_t kvi_lsm_retention_cleared_seq(const kvi_lsm_retention *s, uint64_t seq_min);
 
 /** Decides whether the next entry is kept. If *keep is true, the caller writes the entry with *tag

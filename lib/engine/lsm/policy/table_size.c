@@ -6,12 +6,18 @@
 #include "engine/lsm/keyspace.h"
 
 #define GROWTH_MAX  16u /* tables grow to at most this many times shape.table_bytes */
-#define DISK_TABLES 32u /* tables grow while the disk has space for this many */
-#define LEVEL0_PART 4u  /* level 0 is full at 1 / this of shape.description_bytes */
-#define SPLITS_MAX  2u  /* data that was split this often is not joined again */
-#define RETRY_PART  8u  /* after a failed join, the next waits for 1 / this more tables */
+/* The table size grows only while the spare disk space holds this many tables. */
+#define DISK_TABLES 32u
+/* Level 0 counts as full when its tables' metadata takes 1 / this of shape.description_bytes. */
+#define LEVEL0_PART 4u
+/* A table whose data was split this many times is not joined with others again, except in the last
+ * level. */
+#define SPLITS_MAX  2u
+/* After a join of small tables has written several tables instead of one, joins resume once the
+ * number of tables has grown by 1 / this. */
+#define RETRY_PART  8u
 
-#define TINY_PART    4u /* a tiny table has less than 1 / this of shape.table_bytes */
+#define TINY_PART    4u /* a tiny table is smaller than shape.table_bytes divided by this */
 /* Tiny tables may waste 1 / WASTE_PART of all bytes, and WASTE_BLOCKS blocks more. */
 #define WASTE_PART   8u
 #define WASTE_BLOCKS UINT64_C(4)
@@ -107,7 +113,7 @@ uint8_t kvi_lsm_splits_after(const kvi_lsm_pick *pick)
     return (uint8_t)kvi_min_u64(most + (pick->cover > 0), SPLITS_MAX);
 }
 
-/* Returns whether f may be a part of the join that begins with first. */
+/* Returns whether f may be merged into one table with the adjacent tables that begin at `first`. */
 static bool may_join(const kvi_version_file *first, const kvi_version_file *f, uint32_t level)
 {
     return !atomic_load_explicit(&f->incomplete, memory_order_relaxed) &&
@@ -144,7 +150,7 @@ bool kvi_lsm_pick_join(const kvi_version *v, const kvi_lsm_sizes *shape,
     uint64_t step = kvi_min_u64(
         kvi_max_u64(kvi_lsm_step_bytes(v, shape, limits->spare_bytes), limits->table_bytes),
         limits->usual_bytes);
-    uint64_t least = UINT64_MAX; /* bytes written per table saved */
+    uint64_t least = UINT64_MAX; /* the lowest cost so far, in bytes written per table saved */
     kvi_lsm_run run;
 
     for (uint32_t at = 0;
@@ -154,8 +160,8 @@ bool kvi_lsm_pick_join(const kvi_version *v, const kvi_lsm_sizes *shape,
         run = gather((kvi_lsm_run){among.files + at, among.count - at}, level, aim);
         if (run.count < 2 || kvi_lsm_run_bytes(&run) / (run.count - 1) >= least)
             continue;
-        /* Skips the join if much data or a damaged table lies under it, because the new table would
-         * be split again. */
+        /* Does not join these tables if they overlap much data or a damaged table in the next
+         * level, because the joined table would be split again. */
         kvi_lsm_pick_merge(v, level, run, level + 1, &down);
         if (kvi_lsm_pick_bytes(&down) > step / 2 || kvi_lsm_pick_has_missing_ranges(&down))
             continue;

@@ -17,7 +17,8 @@
 #include "system/base/check.h"
 #include "system/base/hash.h"
 
-#define REFUSALS_PAID 512u /* negative filter checks that are added to the read cost at once */
+/* Negative filter checks are charged to the read cost in batches of this many. */
+#define REFUSALS_PAID 512u
 
 /* A lookup and its counters. */
 typedef struct lookup {
@@ -26,7 +27,8 @@ typedef struct lookup {
     kvi_slice key;
     uint64_t hash; /* hash of the key, with the seed of the tables' filters */
     uint64_t max_tag;
-    enum kvi_sst_wait wait;     /* which reads the lookup waits for, if `progress` is NULL */
+    /* The kinds of disk reads that the lookup may wait for, if `progress` is NULL. */
+    enum kvi_sst_wait wait;
     kvi_lsm_progress *progress; /* NULL: the lookup cannot be resumed */
     uint32_t tables;            /* with `progress`: number of tables reached so far */
     uint64_t filters_asked, filters_no, filters_wrong, peeked;
@@ -36,8 +38,8 @@ typedef struct lookup {
 
 /* The newest entry that is visible to the reader. */
 typedef struct hit {
-    /* Whether an immutable memtable or a table has the key. Not set if the active memtable has
-     * it. */
+    /* Whether an immutable memtable or a table has the key. The field is not set if the key is in
+     * the active memtable. */
     bool found;
     uint64_t tag;
     kvi_slice value;
@@ -82,7 +84,7 @@ static void before_io(kvi_sst_get_info *info)
     info->outside = true;
 }
 
-/* Opens the table of f for the reader, which is outside the epoch afterwards. */
+/* Opens the table of f for the reader. The reader has left its epoch section when this returns. */
 KVI_NOINLINE static int open_table(lookup *k, kvi_version_file *f)
 {
     int r;
@@ -178,8 +180,8 @@ static int search_version(lookup *k, const kvi_version *v, hit *out)
     return r;
 }
 
-/* Returns a reference to the block that contains a value. A value in a memtable or a mapping
- * is copied to a block of its own, and *data is set to the copy. */
+/* Returns a reference to the block that contains a value. A value in a memtable or a mapped file is
+ * copied to a block of its own, and *data is set to the copy. */
 static int pin_block(const kvi_lsm *l, const hit *h, kvi_slice *data, kvi_sst_block **out)
 {
     int err;
@@ -196,7 +198,7 @@ static int pin_block(const kvi_lsm *l, const hit *h, kvi_slice *data, kvi_sst_bl
     return err;
 }
 
-/* Makes the value of h stay valid while the reader searches other tables. */
+/* Keeps the found value h->value valid while the reader searches other tables. */
 static int own_value(const kvi_lsm *l, hit *h)
 {
     int err = pin_block(l, h, &h->value, &h->block);
@@ -205,14 +207,16 @@ static int own_value(const kvi_lsm *l, hit *h)
     return err;
 }
 
-/* Searches all tables for the newest remaining entry. This is for a salvaged version whose levels
- * are out of order or have damaged tables (salvage.h), where any table may have the newest
+/* Searches all tables for the key's newest surviving entry. This is for a salvaged version whose
+ * levels are out of order or have damaged tables (salvage.h), where any table may have the newest
  * entry. */
 static int search_unordered(lookup *k, const kvi_version *v, hit *out)
 {
     int r = KV_OK;
 
-    k->progress = NULL; /* a resumed lookup would forget the entries that it has found so far */
+    /* Disable resuming, because a resumed lookup would forget the entries that it has found so
+     * far. */
+    k->progress = NULL;
     for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
         for (uint32_t i = 0; r == KV_OK && i < v->level[level].count; i++) {
             hit found = {.found = false}, older;
@@ -220,7 +224,7 @@ static int search_unordered(lookup *k, const kvi_version *v, hit *out)
             if (!kvi_lsm_file_may_hold(v->level[level].files[i], k->key))
                 continue;
             r = search_file(k, v->level[level].files[i], &found);
-            if (r == KV_ECORRUPT) /* another table may have an older value */
+            if (r == KV_ECORRUPT) /* skip the damaged table: another may have an older value */
                 r = KV_OK;
             if (r == KV_OK && found.found)
                 r = own_value(k->l, &found);
@@ -237,8 +241,8 @@ static int search_unordered(lookup *k, const kvi_version *v, hit *out)
     return r;
 }
 
-/* Counts n tables whose filter excluded the key. Adds them to the read cost in batches of
- * REFUSALS_PAID. */
+/* Counts n tables whose filter excluded the key. Each time that REFUSALS_PAID such filter checks
+ * have accumulated, adds them to the read cost. */
 static void count_refusals(kvi_lsm *l, kvi_lsm_reads *reads, uint64_t n)
 {
     uint64_t before = atomic_fetch_add_explicit(&reads->filters_no, n, memory_order_relaxed);
@@ -294,7 +298,8 @@ static int search_tables(kvi_lsm *l, kvi_lsm_reader *reader, const kvi_lsm_get *
     return r;
 }
 
-/* Searches all that is older than the active memtable. hash: kvi_memtable_hash() of the key. */
+/* Searches the memtables and tables that are older than the active memtable. hash:
+ * kvi_memtable_hash() of the key. */
 KVI_NOINLINE static int search_older(kvi_lsm *l, kvi_lsm_reader *reader, const kvi_lsm_get *g,
                                      kvi_lsm_progress *p, uint64_t hash, hit *out)
 {
@@ -347,8 +352,8 @@ static void unpin_block(void *pin)
     kvi_sst_block_unref(block);
 }
 
-/* Copies a small value, or pins a large one. Takes over the reference of h, if it has one, except
- * on failure. */
+/* Copies a small value, or pins a large one. On success, takes over h's block reference, if h has
+ * one. */
 static int lend(const kvi_lsm *l, const hit *h, kvi_slice data, kvi_buf *copy, kvi_lsm_value *out)
 {
     kvi_sst_block *block;
@@ -373,7 +378,8 @@ static int lend(const kvi_lsm *l, const hit *h, kvi_slice data, kvi_buf *copy, k
     return KV_OK;
 }
 
-/* Creates the result from the entry. Releases the reference of h, or passes it on. */
+/* Fills *out from the entry h that was found. Releases h's block reference, or passes it on to
+ * *out. */
 static int answer(kvi_lsm *l, const hit *h, int64_t now_ms, kvi_buf *copy, kvi_lsm_value *out)
 {
     kvi_lsm_content content;

@@ -15,8 +15,8 @@ typedef struct kvi_lsm_reader {
     kvi_epoch_section section;
     kvi_lsm_view *view; /* NULL once the reader has left its epoch, unless keeps_view is set */
     bool keeps_view;
-    /* NULL until the reader first leaves its epoch; from then on it holds a reference. `table` and
-     * `deleted` are valid only while this is not NULL. */
+    /* NULL until the reader first leaves its epoch section. From then on this field holds a
+     * reference. `table` and `deleted` are valid only while this is not NULL. */
     kvi_version *version;
     kvi_lsm_table *table; /* the last table whose file the reader has used, or NULL */
     /* If `view` is NULL: sequence of the newest range tombstone that covers the reader's key; 0:
@@ -33,8 +33,8 @@ static inline void kvi_lsm_reader_begin(kvi_lsm *l, kvi_lsm_reader *r, bool keep
     r->version = NULL;
 }
 
-/** Takes references to what the reader may still read, and leaves the epoch. table, which may be
- *  NULL, replaces r->table. */
+/** Takes references to what the reader may still read, and leaves the epoch. Sets r->table to
+ *  `table`, which may be NULL. */
 void kvi_lsm_reader_pause(kvi_lsm *l, kvi_lsm_reader *r, kvi_lsm_table *table);
 
 static inline void kvi_lsm_reader_resume(kvi_lsm *l, kvi_lsm_reader *r)

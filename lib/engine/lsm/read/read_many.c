@@ -9,8 +9,8 @@
  *    each round, every suspended lookup waits for that part, and goes on to the next missing one.
  *    So each round makes progress, also if the system cannot tell what is in its page cache.
  * 3. The closed tables that may have the suspended keys are opened together.
- * 4. Many keys take more than one epoch, so that evicted blocks and tables are freed meanwhile.
- *    The view is referenced during that time, as it is by an iterator.
+ * 4. A read of many keys leaves and re-enters the reclamation epoch, so that evicted blocks and
+ *    tables are freed meanwhile. The view is referenced during that time, as it is by an iterator.
  */
 #include <stdio.h>
 
@@ -20,9 +20,10 @@
  * a read from the page cache. */
 #define SLOW_NS (30 * KVI_US_NS)
 
-#define EPOCH_READS   64u  /* limit of the reads within one epoch */
-#define SUSPENDED_MAX 256u /* limit of the lookups that wait at once; fills the queue of a device */
-#define CLOSED_MAX    128u /* limit of the tables that are opened together */
+#define EPOCH_READS   64u /* limit of the reads within one epoch */
+/* Most lookups that wait for the disk at once; enough to fill a device's I/O queue. */
+#define SUSPENDED_MAX 256u
+#define CLOSED_MAX    128u /* most closed tables that are opened in one batch */
 
 typedef struct lookup {
     kvi_lsm_read *read;
@@ -33,9 +34,10 @@ typedef struct reading {
     kvi_lsm *l;
     kvi_lsm_reader reader;
     uint64_t seq;
-    unsigned reads;             /* lookups in this epoch, including those without a result */
-    unsigned idle;              /* for kvi_lsm_tables_may_retry() */
-    const kvi_lsm_read *failed; /* the first failed read in the caller's order, or NULL */
+    unsigned reads; /* lookups in this epoch, including those without a result */
+    unsigned idle;  /* the retry counter of kvi_lsm_tables_may_retry() */
+    /* The failed read that comes first in the caller's array, or NULL. */
+    const kvi_lsm_read *failed;
     char detail[KVI_ERROR_DETAIL_MAX];
 } reading;
 
@@ -132,8 +134,8 @@ static void note_if_closed(reading *g, closed_tables *c, kvi_version_file *f, kv
         open_together(g, c);
 }
 
-/* Opens the tables that these lookups may need. Upper levels come first, because they get the
- * memory for whole indexes first (tables.h, 5). */
+/* Opens the tables that these lookups may need. Upper levels come first, because they have priority
+ * for the memory that holds whole indexes (tables.h, 5). */
 static void open_tables(reading *g, const lookup *lookups, size_t count)
 {
     const kvi_version *v = g->reader.view->version;

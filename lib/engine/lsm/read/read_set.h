@@ -24,7 +24,7 @@
 #include "engine/lsm/observer.h"
 #include "system/base/key_map.h"
 
-/** kvi_lsm_precondition.slot of a precondition that is a read set. */
+/** This value of kvi_lsm_precondition.slot means that the precondition is a read set. */
 #define KVI_LSM_PRECONDITION_READS UINT32_MAX
 
 /** A read set. Its address must not change. */
@@ -40,7 +40,7 @@ typedef struct kvi_lsm_read_set {
     bool has_snapshot;
     int64_t expires_ms; /* earliest expiry of the values that were read; 0: none */
     kvi_buf scratch;
-    /* While the observer is registered, `write_lock` protects the rest. */
+    /* While the observer is registered, `write_lock` protects the fields below. */
     kvi_lsm_observer observer;
     bool registered, stale;
     uint64_t awaited; /* sequence of the unpublished write that has blocked the commit; 0: none */
@@ -49,10 +49,11 @@ typedef struct kvi_lsm_read_set {
 /** Makes an empty set, which will store its keys in pool. Does not allocate. */
 void kvi_lsm_read_set_init(kvi_lsm_read_set *r, kvi_lsm *l, kvi_key_pool *pool);
 void kvi_lsm_read_set_deinit(kvi_lsm_read_set *r);
-/** Empties the set, and drops its snapshot. Called before the pool is cleared. */
+/** Empties the set, and drops its snapshot. Call it before clearing the memory pool that holds the
+ *  set's keys. */
 void kvi_lsm_read_set_clear(kvi_lsm_read_set *r);
 
-/** Returns the snapshot. The first call takes it. */
+/** Returns the snapshot. The snapshot is taken at the first call. */
 const kvi_lsm_snapshot *kvi_lsm_read_set_snapshot(kvi_lsm_read_set *r);
 
 static inline uint64_t kvi_lsm_read_set_seq(kvi_lsm_read_set *r)
@@ -60,8 +61,8 @@ static inline uint64_t kvi_lsm_read_set_seq(kvi_lsm_read_set *r)
     return kvi_lsm_read_set_snapshot(r)->seq;
 }
 
-/** These two functions add a key, or the range from <= key < to, to the set, for a read from its
- *  snapshot. from must be below to. Both fail like kvi_key_pool_take(). */
+/** These two functions add a key, or the range from <= key < to, to the read set, after it was read
+ *  from the set's snapshot. `from` must be below `to`. Both fail like kvi_key_pool_take(). */
 int kvi_lsm_read_set_add_key(kvi_lsm_read_set *r, kvi_slice key) KVI_NODISCARD;
 int kvi_lsm_read_set_add(kvi_lsm_read_set *r, kvi_slice from, kvi_slice to) KVI_NODISCARD;
 /** Adds the expiry of a value that was read; 0: it has none. */
@@ -72,13 +73,14 @@ void kvi_lsm_read_set_add_expiry(kvi_lsm_read_set *r, int64_t expires_ms);
 int kvi_lsm_read_set_get(kvi_lsm_read_set *r, kvi_slice key, kvi_buf *copy, kvi_lsm_value *out)
     KVI_NODISCARD;
 
-/** Registers the observer, compares the state with the snapshot, and gives w the precondition that
- *  kvi_lsm_write_ops() checks. Returns KV_OK, KV_ECONFLICT, or the error of a read. */
+/** Validates the read set. Registers its observer of writes, compares the current state with its
+ *  snapshot, and gives w the precondition that kvi_lsm_write_ops() checks. Returns KV_OK,
+ *  KV_ECONFLICT, or the error of a read. */
 int kvi_lsm_read_set_check(kvi_lsm_read_set *r, kvi_lsm_write *w) KVI_NODISCARD;
 
-/** After KVI_STALE, returns the sequence of the unpublished write that touches the set, or 0 if the
- *  commit was refused for another reason. Until that write has ended (kvi_lsm_await_write()),
- *  another attempt would be refused again. */
+/** After KVI_STALE, returns the sequence of the unpublished write that conflicts with the read set,
+ *  or 0 if the commit was refused for another reason. Until that write has ended
+ *  (kvi_lsm_await_write()), another attempt would be refused again. */
 static inline uint64_t kvi_lsm_read_set_blocker(const kvi_lsm_read_set *r)
 {
     return r->awaited;
@@ -89,8 +91,9 @@ static inline uint64_t kvi_lsm_read_set_blocker(const kvi_lsm_read_set *r)
  *  has none. */
 int kvi_lsm_read_set_compare(kvi_lsm_read_set *r, uint64_t *seq) KVI_NODISCARD;
 
-/** Returns whether the set's write may be reserved: no other write has touched the set since the
- *  check began, and no value that was read has expired. Requires `write_lock`. */
+/** Returns whether the write that depends on this read set may proceed. It may if no other write
+ *  has touched the set's keys since the check began, and no value that was read has expired.
+ *  Requires `write_lock`. */
 bool kvi_lsm_read_set_holds(kvi_lsm_read_set *r);
 
 #endif

@@ -5,8 +5,8 @@
 
 #include "engine/lsm/files/file_proof.h"
 
-/* Writing the time stamp into the manifest changes that file, too. So its change time may be this
- * much later than the stamp. */
+/* Writing the time stamp into the manifest is itself a change of that file. So the file's ctime may
+ * be up to this much later than the time in the stamp. */
 #define STAMP_NS (50 * KVI_MS_NS)
 
 static bool is_journal(const kvi_dir_entry *f)
@@ -24,7 +24,8 @@ static int stat_file(const kvi_lsm *l, const kvi_dir_entry *f, kvi_os_entry *out
 
 /** Finds out whether other programs have changed or hard-linked CURRENT, the manifest or a log.
  *  Raises *newest_ns to the change times of the logs. A manifest whose change time is earlier than
- *  the time stamp in it counts as unchanged, because a power loss can cause such a change time. */
+ *  the time stamp stored in it counts as unchanged, because a power loss can cause such a change
+ *  time. */
 static int examine_journals(kvi_lsm *l, const kvi_manifest_state *state,
                             const kvi_dir_listing *files, uint64_t *newest_ns)
 {
@@ -80,7 +81,7 @@ static int check_table(const kvi_lsm *l, const kvi_manifest_state *state,
         err = has_changed(l, state, &(kvi_dir_entry){f->number, KVI_FILE_NAME_IS_TABLE}, &changed);
     if (!err && changed)
         err = kvi_lsm_file_check_complete(l->dir, f);
-    /* Not fatal: a later read may succeed. */
+    /* KV_EIO and KV_EACCES are not fatal here, because a later read may succeed. */
     return err == KV_EIO || err == KV_EACCES ? KV_OK : err;
 }
 
@@ -106,8 +107,9 @@ int kvi_lsm_changes_find(kvi_lsm *l, const kvi_manifest_state *state, const kvi_
     return err;
 }
 
-/** Returns whether the file has to be synced here if it has changed. Recovery itself syncs the logs
- *  that it continues. */
+/** Returns whether this module must sync the file if the file has changed. Unless the directory was
+ *  copied, that excludes the manifest and the logs, because recovery itself syncs those that stay
+ *  in use. */
 static bool is_synced_here(const kvi_lsm *l, const kvi_manifest_state *state,
                            const kvi_dir_entry *f)
 {
@@ -133,7 +135,8 @@ int kvi_lsm_changes_sync(kvi_lsm *l, const kvi_manifest_state *state, const kvi_
             continue;
         kvi_dir_entry_name(f, name);
         err = kvi_os_dir_sync_file(l->dir, name);
-        if (err == KV_EACCES) /* if the store needs this file, its own calls report the error */
+        /* If the store needs this file, the error is reported when it is used. */
+        if (err == KV_EACCES)
             err = KV_OK;
     }
     /* If the manifest was not closed cleanly, its recovery syncs the directory anyway (manifest.h,

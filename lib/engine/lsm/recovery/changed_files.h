@@ -6,13 +6,13 @@
  *    shared files, but only unlinks them, so the other directory stays unchanged. Tables never
  *    change, and may stay shared.
  * 2. Tools such as cp and tar sync nothing. A file that has changed after the time that is stamped
- *    in the manifest (manifest/manifest.h, 10) may be such a copy, and is synced before the store
- *    relies on it. If the manifest itself or CURRENT has changed, the directory counts as *copied*,
- *    and so do all its files. A false alarm only costs time.
+ *    in the manifest (manifest/manifest.h, rule 10) may be an unsynced copy, and is synced before
+ *    the store relies on it. If the manifest itself or CURRENT has changed, the directory counts as
+ *    *copied*, and so do all its files. A false alarm only costs time.
  * 3. Tables are examined only if the directory or a log has changed, so that an untouched store
- *    needs no call for each table. A single table that was overwritten in place is noticed when it
- *    is read.
- * 4. A copy may still be running, and would overwrite new writes. So a store does not open for
+ *    needs no system call for each table. A single table that was overwritten in place is noticed
+ *    when it is read.
+ * 4. A copy tool may still be running, and would overwrite new writes. So a store does not open for
  *    writing with a table that is missing or incomplete. The exception is a cluster node that was
  *    not copied, because it gets the data from replicas (damage.h).
  * 5. A copy may also deliver files that the store does not need, such as an empty log. So after a
@@ -25,8 +25,9 @@
 
 #include "engine/lsm/engine.h"
 
-/** Sets l->changes from the store's own files. Fails if a table is missing or incomplete, because a
- *  copy may still be running. Changes nothing on disk. */
+/** Finds out what other programs have done to the store's files, and sets l->changes. Fails if a
+ *  table is missing or incomplete, because a program may still be copying the store. Changes
+ *  nothing on disk. */
 int kvi_lsm_changes_find(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
     KVI_NODISCARD;
 
@@ -35,8 +36,8 @@ int kvi_lsm_changes_find(kvi_lsm *l, const kvi_manifest_state *state, const kvi_
 int kvi_lsm_changes_sync(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
     KVI_NODISCARD;
 
-/** Unlinks a file that the store makes again when it needs it, if the file has a hard link and at
- *  most max_bytes. Returns whether it did. */
+/** Unlinks the file if it has another hard link, and its size is at most max_bytes. Returns whether
+ *  it did. Only for files that the store recreates when it needs them. */
 bool kvi_lsm_unlink_if_shared(kvi_lsm *l, const char *name, uint64_t max_bytes);
 
 #endif

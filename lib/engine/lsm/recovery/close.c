@@ -1,14 +1,14 @@
 /*
  * Closes the engine: makes all writes durable, completes the work that must not be left to the next
- * session, and frees everything. On a full disk, the ballast (ballast.h) gets the space of all
- * files that the next session does not need.
+ * session, and frees everything. On a full disk, all files that the next session does not need are
+ * turned into reserved space (ballast.h).
  *
  * The contents of the manifest and of the log are also in memory. So if another program has taken
  * one of these files away, or the manifest was found damaged, the close writes these contents to
  * new files.
  *
- * Each later open would replay the writes that are only in the log, and a read-only one could never
- * flush them. So the close flushes these writes, unless they are few.
+ * Each later open would replay the writes that are only in the log, and a read-only open could
+ * never flush them. So the close flushes these writes, unless they are few.
  */
 #include "engine/lsm/background/background.h"
 #include "engine/lsm/charge.h"
@@ -18,8 +18,8 @@
 #include "engine/lsm/write/write_impl.h"
 #include "engine/manifest/file_names.h"
 
-/* A close flushes a memtable with more bytes than this. A smaller memtable is not worth the syncs
- * of a flush. */
+/* When the store is closed, a memtable is flushed if it has more bytes than this. A smaller
+ * memtable is not worth the syncs of a flush. */
 #define REPLAY_MAX ((size_t)256 << 10)
 
 static void deinit_state(kvi_lsm *l)
@@ -96,13 +96,14 @@ static int flush_full(kvi_lsm *l)
     return r;
 }
 
-/** Flushes all memtables. No task runs any more. */
+/** Flushes all memtables. All background tasks must have stopped. */
 static int flush_all(kvi_lsm *l)
 {
     int r;
 
     kvi_lsm_compact_abandon(l); /* the flushes may need the compaction's memory and disk space */
-    r = flush_full(l); /* first, to make space for the active memtable among the immutable ones */
+    /* Flush the full memtables first, so that the active one can become immutable. */
+    r = flush_full(l);
     if (r < 0)
         return r;
     kvi_os_mutex_lock(&l->write_lock);
@@ -137,8 +138,8 @@ static bool has_lost_log(kvi_lsm *l)
     return false;
 }
 
-/** Flushes everything and ends the session like one without a log, so that the manifest names no
- *  log. */
+/** Flushes everything and closes the store as if it had been opened without a write-ahead log, so
+ *  that the manifest names no log. */
 static int give_up_log(kvi_lsm *l)
 {
     int r;
@@ -149,7 +150,7 @@ static int give_up_log(kvi_lsm *l)
 }
 
 /** Returns whether the next open would replay much of the log, and a flush can prevent that.
- *  Returns false if the write rate is limited, because a flush in a close cannot keep to that
+ *  Returns false if the write rate is limited, because a flush during the close cannot obey that
  *  limit. */
 static bool leaves_long_replay(kvi_lsm *l)
 {
@@ -159,7 +160,7 @@ static bool leaves_long_replay(kvi_lsm *l)
 }
 
 /** Makes all writes durable by a sync of the log. Flushes all memtables instead if there is no log,
- *  or if a full disk has left its contents unknown. */
+ *  or if a full disk has left the log's contents unknown. */
 static int sync_writes(kvi_lsm *l)
 {
     if (l->log) {
@@ -174,7 +175,7 @@ static int sync_writes(kvi_lsm *l)
     return flush_all(l);
 }
 
-/** Makes sure that the next session finds all writes. */
+/** Makes all writes durable at the close, so that the next open finds them. */
 static int settle(kvi_lsm *l)
 {
     int r;
@@ -186,14 +187,15 @@ static int settle(kvi_lsm *l)
         kvi_os_log(&l->env, KV_LOG_WARN, "log-taken-away",
                    kvi_log_text("step", "keep other programs away from the store's *.log files"));
     else if (!l->manifest.damaged)
-        /* The close relies on the log only if the manifest is intact, because whatever has
-         * overwritten the manifest may have overwritten a log, too. */
+        /* Closing leaves the unflushed writes in the log only if the manifest is intact, because
+         * whatever has overwritten the manifest may have overwritten a log, too. */
         return sync_writes(l);
     r = l->manifest.damaged ? kvi_lsm_manifest_renew(l) : KV_OK;
     if (r == KV_OK)
         r = give_up_log(l);
     if (r < 0 && !kvi_list_empty(&l->segments) && !kvi_lsm_is_broken(l))
-        (void)!kvi_lsm_sync_published(l); /* a salvage can use what is left of the log */
+        /* Sync anyway, so that a salvage can use what is left of the log. */
+        (void)!kvi_lsm_sync_published(l);
     return r;
 }
 

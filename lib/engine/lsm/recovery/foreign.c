@@ -1,6 +1,6 @@
 /*
- * Recognizes other engines by the names and the first bytes of their files; see the header for the
- * contract.
+ * Recognizes the stores of other storage engines by the names and the first bytes of their files;
+ * see the header for the contract.
  */
 #include "engine/lsm/recovery/foreign.h"
 
@@ -11,8 +11,8 @@
 #include "system/base/bytes.h"
 #include "system/base/error.h"
 
-#define HEAD_LEN  24u /* bytes needed to recognize a file */
-#define PEEKS_MAX 8u  /* limit of the files that are opened to recognize an engine */
+#define HEAD_LEN  24u /* leading bytes needed to recognize another engine's file */
+#define PEEKS_MAX 8u  /* most files opened to recognize another engine */
 
 /* --- by the first bytes of a file --------------------------------------------------------- */
 
@@ -22,7 +22,7 @@ static bool is_number(const uint8_t *p, uint32_t number)
     return kvi_get_u32(p) == number || kvi_get_be32(p) == number;
 }
 
-/** Returns the engine that begins its files with these bytes, or NULL. */
+/** Returns the name of the other database engine whose files begin with these bytes, or NULL. */
 static const char *engine_of_bytes(const uint8_t *p, size_t len)
 {
     static const char sqlite[] = "SQLite format 3"; /* the signature includes the NUL */
@@ -55,8 +55,8 @@ static const char *engine_of_file(kvi_os_dir *dir, const char *name)
 /* --- by the file names in a directory ----------------------------------------------------- */
 
 typedef struct evidence {
-    const char *engine; /* engine that has the directory to itself, or NULL */
-    /* Other files, which may be databases of single-file engines. */
+    const char *engine; /* name of another engine whose database is this whole directory, or NULL */
+    /* Names of the remaining foreign files, which may be databases of single-file engines. */
     char others[PEEKS_MAX][KVI_OS_NAME_MAX + 1];
     size_t other_count;
 } evidence;
@@ -133,7 +133,8 @@ int kvi_lsm_foreign_check(kvi_os_dir *dir, const char *path, int current, bool m
         return KV_OK;
     if (has_text_current(dir))
         return refuse(path, s.engine ? s.engine : "LevelDB or RocksDB");
-    if (current != KV_ENOENT) /* CURRENT is a damaged file of libkv, whatever other files exist */
+    /* Treat an existing CURRENT as a damaged libkv file, whatever other files exist. */
+    if (current != KV_ENOENT)
         return KV_OK;
     if (s.engine)
         return refuse(path, s.engine);

@@ -1,5 +1,6 @@
 /*
- * Freezing; see the header for the order of the steps, and for their reasons.
+ * Takes a consistent snapshot of the files of a store that a writer has open (KV_FROZEN); see the
+ * header for the order of the steps, and for their reasons.
  */
 #include "engine/lsm/recovery/freeze.h"
 
@@ -13,15 +14,17 @@ typedef struct freezer {
     kvi_lsm_frozen_dir *dir;
     uint8_t header[KVI_JOURNAL_HEADER_LEN]; /* header of the file being copied */
     size_t header_len;
-    kvi_slice copy;           /* the last complete copy */
-    kvi_manifest_state state; /* of the last manifest copied; before that, its version is NULL */
+    kvi_slice copy; /* the contents of the last file that was copied completely */
+    /* State of the last manifest copied; state.version is NULL until the first copy. */
+    kvi_manifest_state state;
     uint64_t manifest_hash;
     kvi_dir_entry sought; /* the file that was opened last */
     uint64_t begun_log;   /* the number in the header of the last log that was copied */
     bool disturbed;
 } freezer;
 
-/** Opens a live file, and copies its header. A manifest grows, so the size is read afterwards. */
+/** Opens a live file, and copies its header. Reads the file's size only after the header, because a
+ *  manifest may grow meanwhile. */
 static int begin_copy(freezer *z, const kvi_dir_entry *f, kvi_os_file **file, uint64_t *size)
 {
     kvi_os_dir *live = z->dir->live;
@@ -44,8 +47,8 @@ static int begin_copy(freezer *z, const kvi_dir_entry *f, kvi_os_file **file, ui
 /** Adds the file to the frozen directory, with its bytes up to the offset end. */
 static int finish_copy(freezer *z, kvi_os_file *file, uint64_t end, uint64_t size)
 {
-    /* If more than half of the file is needed, allocates all of it. That fills huge pages, which
-     * cost less than most of the file in small pages. */
+    /* If more than half of the file is needed, allocate memory for the whole file. That allocation
+     * can use huge pages, which is cheaper than holding most of the file in small pages. */
     size_t len = (size_t)kvi_min_u64(end > size / 2 ? size : end, SIZE_MAX);
     size_t wanted = (size_t)kvi_min_u64(end, len);
     size_t at = kvi_min_size(z->header_len, wanted), got = 0;
@@ -75,9 +78,9 @@ static int copy_whole(freezer *z, const kvi_dir_entry *f)
     return err;
 }
 
-/** Lowers *end to the end of the records and their end marker. Later bytes are unused, or the
- *  writer is changing them. If the log seems damaged, or a writer has encrypted the store
- *  meanwhile, leaves *end unchanged, so that recovery can judge the whole file. */
+/** Lowers *end to the offset just after the log's records and their end marker. Later bytes are
+ *  unused, or the writer is changing them. If the log seems damaged, or a writer has encrypted the
+ *  store meanwhile, leaves *end unchanged, so that recovery can judge the whole file. */
 static int find_end(const freezer *z, kvi_os_file *file, uint64_t number, uint64_t *end)
 {
     kvi_journal_reader reader;
@@ -89,7 +92,7 @@ static int find_end(const freezer *z, kvi_os_file *file, uint64_t number, uint64
     err = kvi_journal_reader_open(&reader, z->l->mem, file, name, KVI_JOURNAL_LOG,
                                   z->state.store.id, number, z->l->store.crypt);
     if (!err) {
-        reader.cipher.crypt = NULL; /* the payloads are not needed */
+        reader.cipher.crypt = NULL; /* skip decryption, because the payloads are not needed */
         while (!err)
             err = kvi_journal_reader_next(&reader, &record);
         if (err == KV_ENOTFOUND)
@@ -101,7 +104,7 @@ static int find_end(const freezer *z, kvi_os_file *file, uint64_t number, uint64
 
 /** A log's header names the next log. Removes that link from the copied header if the next log
  *  exists but was not copied, so that recovery does not report the next log as missing (freeze.h,
- *  7). */
+ *  rule 7). */
 static void cut_link(freezer *z)
 {
     uint8_t *link = z->header + KVI_JOURNAL_LINK_NOTE;
@@ -114,8 +117,8 @@ static void cut_link(freezer *z)
         memset(link, 0, KVI_JOURNAL_NOTE_LEN);
 }
 
-/** Completes the copy of a log. Leaves the log out if its header has changed meanwhile. Such a log
- *  was either flushed, or begun after the directory was listed. */
+/** Completes the copy of a log. Omits the log from the frozen directory if its header has changed
+ *  meanwhile. Such a log was either flushed, or begun after the directory was listed. */
 static int copy_records(freezer *z, const kvi_dir_entry *f, kvi_os_file *file, uint64_t size)
 {
     uint8_t header[KVI_JOURNAL_HEADER_USED] = {0};
@@ -193,7 +196,8 @@ static void free_description(kvi_version_file *f, void *user)
     kvi_mem_free(((const freezer *)user)->l->mem, f);
 }
 
-/** Copies CURRENT and its manifest, and loads the state if it has changed. */
+/** Copies CURRENT and the manifest that it names. Loads the manifest's state if that has changed
+ *  since the last copy. */
 static int take_manifest(freezer *z)
 {
     kvi_dir_entry f = {0, KVI_FILE_NAME_IS_CURRENT};
@@ -269,8 +273,8 @@ static int copy_header(freezer *z, const kvi_dir_entry *f)
     return err;
 }
 
-/** Adds the listed files that the copied manifest does not name, but that may show that manifest to
- *  be outdated (freeze.h, 9). */
+/** Adds the listed files that are not in the copied manifest and may prove that the manifest is
+ *  outdated (freeze.h, 9). */
 static int take_newer_files(freezer *z, const kvi_dir_listing *before)
 {
     kvi_os_dir *live = z->dir->live;

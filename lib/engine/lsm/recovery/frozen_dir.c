@@ -9,11 +9,12 @@
 #include "system/base/pages.h"
 
 typedef struct frozen_file {
-    kvi_os_file base;  /* if its ops are NULL, calls go to the live directory */
+    /* If base.ops is NULL, calls for this file go to the writer's real directory. */
+    kvi_os_file base;
     kvi_os_file *held; /* the open live file; NULL: the file is a copy in memory */
     uint8_t *bytes;    /* the contents of a copy */
     size_t len;        /* length of `bytes` */
-    uint64_t size;     /* file size of a copy; it reads as zeros past len */
+    uint64_t size; /* size of a file that was copied to memory; bytes past `len` read as zeros */
 } frozen_file;
 
 static frozen_file *file_of(kvi_os_file *file)
@@ -197,7 +198,7 @@ int kvi_lsm_frozen_dir_new(const kvi_mem *mem, kvi_os_dir *live, kvi_lsm_frozen_
     return KV_OK;
 }
 
-/** Adds or replaces a file. On success the directory owns the parts of contents. */
+/** Adds or replaces a file. On success the directory owns the resources in `contents`. */
 static int add(kvi_lsm_frozen_dir *d, const kvi_dir_entry *f, frozen_file contents)
 {
     frozen_file *file = kvi_mem_alloc(d->mem, sizeof *file);

@@ -23,7 +23,8 @@ bool kvi_lsm_key_change_is_begun(const kvi_lsm *l)
 
 int kvi_lsm_key_change_unlink(kvi_lsm *l, const kvi_dir_entry *f, const char *name)
 {
-    kvi_os_entry table = {.size = 1}; /* a table of unknown size must still count as not deleted */
+    /* The size is 1, so that a table of unknown size still counts as not deleted. */
+    kvi_os_entry table = {.size = 1};
     int r = l->dir->ops->unlink(l->dir, name);
 
     if (f->kind != KVI_FILE_NAME_IS_TABLE || !kvi_crypt_is_old(l->store.crypt, f->number))
@@ -42,15 +43,16 @@ static bool may_be_journal(const kvi_dir_entry *f)
            f->kind == KVI_FILE_NAME_IS_NEW;
 }
 
-/** Counts the bytes of the files that lack the newest secret, for a read-only store. Such a store
- *  deletes no orphan, so all such files count, whether or not they are in use. */
+/** Counts the bytes of the files that are not encrypted with the newest key, for a read-only store.
+ *  Such a store deletes no unused files, so all such files count, whether or not they are in
+ *  use. */
 static void count_old_files(kvi_lsm *l, const kvi_dir_listing *files)
 {
     bool all = kvi_crypt_needs_change(l->store.crypt);
     uint64_t bytes = 0;
 
     for (const kvi_dir_entry *f = files->files; f < files->files + files->count; f++) {
-        kvi_os_entry file = {.size = 1}; /* a file of unknown size must still count */
+        kvi_os_entry file = {.size = 1}; /* if stat fails, count the file as 1 byte, not as 0 */
         kvi_file_name name;
 
         if ((f->kind != KVI_FILE_NAME_IS_TABLE && !may_be_journal(f)) ||
@@ -94,9 +96,9 @@ int kvi_lsm_key_change_finish(kvi_lsm *l, const kvi_dir_listing *files)
 
 /* --- a full keyring -------------------------------------------------------------------------- */
 
-/** Finds the old secret whose tables have the fewest bytes, and returns the number of one of these
- *  tables. Returns 0 if a secret has no table, or if each secret has a table that cannot be
- *  rewritten. */
+/** Finds the old encryption secret whose tables have the fewest bytes, and returns the file number
+ *  of one of these tables. Returns 0 if some secret has no table left, or if each secret has a
+ *  table that cannot be rewritten. */
 static uint64_t table_of_smallest_secret(kvi_lsm *l)
 {
     uint64_t bytes[KVI_KEYRING_ENTRIES] = {0}, table[KVI_KEYRING_ENTRIES] = {0};
@@ -135,8 +137,8 @@ int kvi_lsm_key_change_free_secret(kvi_lsm *l)
 {
     int err = KV_OK;
 
-    /* Holds back other compactions until the close, so that the application does not wait for
-     * them. */
+    /* Suspend all other compactions until the store closes, so that the application does not wait
+     * for them. */
     kvi_lsm_request_hold(l);
     for (uint64_t table; !err && (table = table_of_smallest_secret(l)) != 0;) {
         kvi_lsm_request r = {.table = table};

@@ -24,25 +24,26 @@
 
 #include "engine/lsm/engine.h"
 
-/** Adds a secret for the files of this session, if the key must change. v has the tables that
- *  exist. Changes nothing on disk. Returns the errors of kvi_crypt_change(). */
+/** If the encryption key must change, adds a new secret, which encrypts the files of this session.
+ *  v lists the existing tables. Changes nothing on disk. Returns the errors of
+ *  kvi_crypt_change(). */
 int kvi_lsm_key_change_begin(kvi_lsm *l, const kvi_version *v) KVI_NODISCARD;
 
-/** Returns whether this session has added a secret. */
+/** Returns whether this session has added a new encryption secret, for a key change. */
 bool kvi_lsm_key_change_is_begun(const kvi_lsm *l);
 
-/** Unlinks a file that nothing refers to. If it is a table without the newest secret, also syncs
- *  the directory. Returns the result of the unlink. */
+/** Unlinks a file that nothing refers to. If it is a table that is not encrypted with the newest
+ *  key, also syncs the directory. Returns the result of the unlink. */
 int kvi_lsm_key_change_unlink(kvi_lsm *l, const kvi_dir_entry *f, const char *name) KVI_NODISCARD;
 
-/** Frees an entry of the full keyring, by rewriting the tables of one old secret, unless damage
- *  prevents that. l is open with the old key, and can only be closed afterwards. Returns the errors
- *  of a compaction. */
+/** Frees an entry of the full keyring, by re-encrypting the tables that use one old secret, unless
+ *  damaged tables prevent that. l is open with the old key, and can only be closed afterwards.
+ *  Returns the errors of a compaction. */
 int kvi_lsm_key_change_free_secret(kvi_lsm *l) KVI_NODISCARD;
 
-/** Completes a key change, after the orphans were deleted: checks that the logs and manifests with
- *  the old key are gone, and syncs the directory. A read-only store instead counts all files with
- *  an old key, including orphans, in kvi_lsm_conversion.left. */
+/** Completes a key change, after the unreferenced files were deleted: checks that the logs and
+ *  manifests with the old key are gone, and syncs the directory. A read-only store instead counts
+ *  all files with an old key, including unreferenced ones, in kvi_lsm_conversion.left. */
 int kvi_lsm_key_change_finish(kvi_lsm *l, const kvi_dir_listing *files) KVI_NODISCARD;
 
 #endif

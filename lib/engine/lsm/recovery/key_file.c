@@ -15,21 +15,22 @@
 
 #define RECEIPT_PREFIX "KEY-SYNCED-"
 #define RECEIPT_DIGITS 16u
-/* Limit of the receipts (files that record the sync of a key file) that are deleted. Repeated
- * copies into one directory may have collected many. */
+/* The most receipts that are deleted. A receipt is a file that records that a key file was synced.
+ * Repeated copies into one directory may have collected many. */
 #define RECEIPTS_MAX   4096u
 #define NEW_KEY_BYTES  ((size_t)32)
 
 typedef char any_name[KVI_OS_NAME_MAX + 1];
 
 typedef struct key_bytes {
-    uint8_t data[KVI_CRYPT_STORE_KEY_MAX + 1]; /* the last byte shows that a file is too long */
+    /* One extra byte, to detect a file that is too long. */
+    uint8_t data[KVI_CRYPT_STORE_KEY_MAX + 1];
     size_t len;
 } key_bytes;
 
 typedef struct key_file {
     kvi_os_key_file os; /* os.path is NULL if the options name no such file */
-    uint64_t stamp;     /* identifies the file's state (os/fs.h); 0: there is nothing to sync */
+    uint64_t stamp;     /* changes whenever the file does (os/fs.h); 0: there is nothing to sync */
     key_bytes key;
 } key_file;
 
@@ -72,8 +73,8 @@ int kvi_lsm_key_files_remove_receipts(kvi_os_dir *dir)
     return err;
 }
 
-/** Records in the directory that k was synced. A failure is ignored: the next session then syncs
- *  the key file again. */
+/** Records in the directory that the key file k was synced. A failure is ignored: the next session
+ *  then syncs the key file again. */
 static void write_receipt(const key_file *k, kvi_os_dir *dir)
 {
     kvi_os_file *file;
@@ -105,8 +106,8 @@ static int is_vacant(const kvi_lsm_options *o, kvi_os_dir *dir, bool *vacant)
     return err;
 }
 
-/** Sets *vacant as is_vacant() does, and *has_receipt to whether the directory records that k was
- *  synced. k may be NULL. */
+/** Sets *vacant to the result of is_vacant() for the store's directory. Sets *has_receipt to
+ *  whether the directory records that the key file k was synced. k may be NULL. */
 static int look_at_store(const kvi_lsm_options *o, const key_file *k, bool *vacant,
                          bool *has_receipt)
 {
@@ -129,8 +130,8 @@ static int look_at_store(const kvi_lsm_options *o, const key_file *k, bool *vaca
     return err;
 }
 
-/** Refuses a key of zeros for a new store. kvi_crypt_change() refuses it too, but only after the
- *  directory was created. */
+/** Refuses an all-zero encryption key for a new store. kvi_crypt_change() refuses it too, but only
+ *  after the directory was created. */
 static int refuse_zeros(const kvi_lsm_options *o)
 {
     bool vacant, has_receipt;
@@ -166,8 +167,8 @@ static int read_key(const kvi_os_env *env, key_file *k)
                          KVI_CRYPT_STORE_KEY_MIN, KVI_CRYPT_STORE_KEY_MAX);
 }
 
-/** Creates a key file with a random key. The key is a line of hexadecimal digits, which survives
- *  editors and clipboards. */
+/** Creates a key file with a random key. The key is a line of hexadecimal digits, so that editors
+ *  and clipboards do not alter it. */
 static int write_new_key(const kvi_os_env *env, const key_file *k)
 {
     static const char DIGITS[] = "0123456789abcdef";
@@ -226,9 +227,9 @@ static int sync_key(const kvi_os_env *env, const key_file *k)
     return k->stamp != 0 ? env->fs->ops->key_files->sync(env->fs, &k->os) : KV_OK;
 }
 
-/** Syncs a key file, and checks that the disk has the key that was read. After an earlier sync has
- *  failed, the key may have been only in the page cache. If the file is gone, it was a temporary
- *  copy, which is no error. */
+/** Syncs a key file, and checks that the disk has the key that was read. If an earlier sync has
+ *  failed, the key that was read may exist only in the page cache. If the file is gone, it was a
+ *  temporary copy, which is no error. */
 static int sync_and_compare(const kvi_os_env *env, const key_file *k)
 {
     key_bytes on_disk = {.len = 0};
@@ -286,8 +287,8 @@ static int prepare(kvi_lsm_key_files *f, kvi_lsm_options *o)
         f->current.stamp = 0;
     if (o->read_only)
         return KV_OK;
-    /* The old key file is synced too: the store needs it until the key change is durable, and it
-     * may be a new copy. */
+    /* The old key file is synced too: the store needs it until the key change is durable, and the
+     * file may be a recent copy that is not on disk yet. */
     err = sync_and_compare(f->env, &f->old);
     return err ? err : sync_and_compare(f->env, &f->current);
 }

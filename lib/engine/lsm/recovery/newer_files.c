@@ -48,7 +48,7 @@ int kvi_lsm_check_other_manifests(kvi_lsm *l, const kvi_manifest_state *state,
 typedef struct contents {
     uint64_t seq; /* sequence of the file's last write; 0: none, or unknown */
     bool has_missing_ranges;
-    bool synced_only; /* input: only the records of a log that were synced count */
+    bool synced_only; /* input: in a log, count only the synced records */
 } contents;
 
 static int read_table(kvi_lsm *l, uint64_t number, kvi_os_file **file, contents *out)
@@ -139,8 +139,9 @@ int kvi_lsm_check_other_data(kvi_lsm *l, const kvi_manifest_state *state,
     return err;
 }
 
-/* A table with missing ranges has the same sequence range as the damaged table that it has replaced
- * (damage.h, 1), so comparing sequence ranges shows whether f is that damaged table. */
+/* A damaged table is replaced by a table that marks key ranges as missing, and has the same
+ * sequence range (damage.h, rule 1). So comparing sequence ranges shows whether f is such a
+ * replaced table. */
 bool kvi_lsm_table_is_missed(kvi_lsm *l, const kvi_version *v, const kvi_dir_entry *f)
 {
     contents orphan = {.seq = 0}, placeholder = {.seq = 0};

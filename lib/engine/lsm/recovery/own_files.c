@@ -10,9 +10,10 @@
 
 typedef struct classifier {
     const kvi_lsm_known *known;
-    kvi_buf named; /* kvi_dir_entry each, in order: files that CURRENT or the manifest names */
-    /* The numbers of files that are named like needed logs, but whose contents do not prove it.
-     * uint64_t each, ascending. */
+    /* Ordered array of kvi_dir_entry: the files that CURRENT or the manifest names. */
+    kvi_buf named;
+    /* The numbers of files that are named like needed logs, but whose contents do not prove that
+     * they are this store's logs. uint64_t each, ascending. */
     kvi_buf logs;
     kvi_dir_listing *own;
 } classifier;
@@ -98,8 +99,8 @@ static bool is_possible_log(const classifier *s, uint64_t number)
     return true;
 }
 
-/** Returns whether the oldest needed log has this number. Before the first flush, that is the first
- *  number that the manifest leaves free. */
+/** Returns whether the oldest needed log has this number. Before the first flush, the oldest log
+ *  has the first file number that the manifest has not used. */
 static bool is_oldest_log(const kvi_lsm_known *known, uint64_t number)
 {
     const kvi_manifest_state *state = known->state;
@@ -108,10 +109,10 @@ static bool is_oldest_log(const kvi_lsm_known *known, uint64_t number)
 }
 
 /** Examines a file that is named like a needed log, but has no valid header. Adds it to the store's
- *  files, notes it as ambiguous, or ignores it as another program's. The size helps to decide,
- *  because a log consists of whole pages, and keeps its size if it is overwritten. A symbolic link
- *  to a file of such a size makes the open fail, because a writer that ignored the link would lose
- *  writes that readers still see. */
+ *  files, notes that its owner is unclear, or ignores it as another program's file. The size helps
+ *  to decide, because a log consists of whole pages, and keeps its size if it is overwritten. A
+ *  symbolic link to a file of such a size makes the open fail, because a writer that ignored the
+ *  link would lose writes that readers still see. */
 static int examine_log(classifier *s, uint64_t number)
 {
     const kvi_lsm_prover *p = &s->known->prover;

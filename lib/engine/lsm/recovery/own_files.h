@@ -8,9 +8,9 @@
  *    temporary name of manifest/new_file.h.
  * 3. The manifest does not name every log. So a log that was emptied or completely overwritten has
  *    no proof. A file without proof is *ambiguous* if a needed log could have its number, and if it
- *    either has the size of such a damaged log or has the number of the oldest needed log. An
- *    ambiguous file is never changed. Recovery fails unless the other logs show that no write is
- *    missing.
+ *    either has the size of an emptied or overwritten log, or has the number of the oldest needed
+ *    log. An ambiguous file is never changed. Recovery fails unless the other logs show that no
+ *    write is missing.
  *
  * One thread, while the store is being opened or removed.
  */
@@ -20,23 +20,24 @@
 #include "engine/lsm/files/file_proof.h"
 #include "engine/manifest/manifest.h"
 
-/** A log's number is at most this far from the highest number that is known to be used. The numbers
- *  between them are those of failed work, which has left no file. */
+/** A log's file number is at most this far from the highest file number that is known to be used.
+ *  The numbers in between were taken by failed operations that left no file. */
 #define KVI_LSM_LOG_DISTANCE_MAX 64u
 
-/** What is known about the store. If only `prover` is set, nothing is known. */
+/** What is known about the store, to decide which files belong to it. If only `prover` is set,
+ *  nothing is known. */
 typedef struct kvi_lsm_known {
     kvi_lsm_prover prover;
     uint64_t manifest_no; /* number of the manifest that CURRENT names; 0: unknown */
-    /* The state of the manifest, which may lack a version. NULL: it is unknown, and no file is
-     * reported as ambiguous. */
+    /* The state read from the manifest. Its `version` may be NULL. If `state` is NULL, the state is
+     * unknown, and no file is reported as having an unclear owner. */
     const kvi_manifest_state *state;
-    bool whole;  /* the state names all tables that are needed */
+    bool whole;  /* `state` lists all tables that the store needs */
     bool logged; /* the store is expected to have had a log */
 } kvi_lsm_known;
 
-/** Replaces *out, which is empty or an earlier listing, by the store's own files. Fails if a file
- *  cannot be read that may have needed data. */
+/** Replaces *out, which is empty or an earlier listing, by a list of the store's own files. Fails
+ *  if an unreadable file may contain data that the store needs. */
 int kvi_lsm_own_files_read(kvi_dir_listing *out, const kvi_lsm_known *known) KVI_NODISCARD;
 
 #endif

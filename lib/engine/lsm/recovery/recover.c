@@ -2,11 +2,11 @@
  * Recovery; see recover.h.
  *
  * After a clean close nothing is written or synced. Otherwise the order on disk is: sync the files
- * that other programs have changed -> rewrite and sync log segments, with a session mark in those
- * that may be torn -> do the same with the manifest, or write a new one that includes the tables
- * written by the replay -> empty the logs after a gap -> delete orphans. A crash between any two
- * steps leaves a directory from which the same state is recovered. A read-only session does none of
- * this: the replayed writes stay in memory.
+ * that other programs have changed -> rewrite and sync log segments, adding a session mark to those
+ * whose end may be torn -> do the same with the manifest, or write a new one that includes the
+ * tables written by the replay -> empty the logs after a gap -> delete orphans. A crash between any
+ * two steps leaves a directory from which the same state is recovered. A read-only session does
+ * none of this: the replayed writes stay in memory.
  *
  * An upgrade to table format 2 is a new manifest, so it is atomic. Tables get that format only once
  * the manifest is in force. After a crash before that, earlier releases can read all files.
@@ -25,7 +25,8 @@
 #include "system/base/sort.h"
 
 /** Continues a log segment that was not closed cleanly. Writes a session mark first, which
- *  invalidates anything that a crash may have left after the end. A full segment stays full. */
+ *  invalidates anything that a crash may have left after the last valid record. A segment without
+ *  space for the mark is left unchanged. */
 static int continue_segment(kvi_lsm_segment *s)
 {
     uint64_t segment_bytes = kvi_lsm_segment_bytes(s);
@@ -37,8 +38,8 @@ static int continue_segment(kvi_lsm_segment *s)
     return kvi_journal_resume(&s->journal, &s->used);
 }
 
-/** Makes the header of a segment name next_log as its successor. If it has named another log, syncs
- *  the change, because that log will be deleted. */
+/** Makes the header of a segment name next_log as its successor. If the header named another log
+ *  before, syncs the change, because that other log will be deleted. */
 static int link_segment(kvi_lsm_segment *s, uint64_t next_log)
 {
     uint64_t before = s->journal.next_log;
@@ -65,7 +66,7 @@ static int settle_segments(const kvi_lsm *l, kvi_lsm_replay *replay)
         if (r == KV_OK && s->journal.watermark < s->used)
             r = kvi_journal_rewrite_tail(&s->journal, l->mem, s->used);
         else if (r == KV_OK && l->changes.journal && !l->changes.copied)
-            /* Another program may have put the log back without a sync. */
+            /* Another program may have restored the log file without syncing it. */
             r = kvi_journal_sync(&s->journal);
         if (r < 0)
             return r;
@@ -74,9 +75,9 @@ static int settle_segments(const kvi_lsm *l, kvi_lsm_replay *replay)
     return KV_OK;
 }
 
-/* Overwrites the first record of a log, so that it is empty. Syncs the whole file, because it may
- * be an unsynced copy. A power loss could leave such a copy without its header, and it would then
- * look like a destroyed log. */
+/* Overwrites the first record of a log, so that the log is empty. Syncs the whole file, because the
+ * file may be an unsynced copy. A power loss could leave such a copy without its header, and it
+ * would then look like a destroyed log. */
 static int empty_log(const kvi_lsm *l, const kvi_dir_entry *f)
 {
     static const uint8_t no_record[KVI_JOURNAL_RECORD_HEADER];
@@ -97,8 +98,8 @@ static int empty_log(const kvi_lsm *l, const kvi_dir_entry *f)
 
 /** Empties the logs after the last used one on disk, before new records reuse their sequence
  *  numbers. These are the logs after a gap, and those that look empty, perhaps only in the page
- *  cache. Deleting these logs is not enough: if the directory is not synced afterwards, no later
- *  session can tell that this sync is still needed. */
+ *  cache. Deleting these logs is not enough: if the directory is not synced afterwards, a later
+ *  session no longer sees the logs, and cannot tell that their deletion still needs a sync. */
 static int empty_unused_logs(const kvi_lsm *l, const kvi_lsm_replay *replay)
 {
     int r = KV_OK;
@@ -174,7 +175,7 @@ static int make_durable(kvi_lsm *l, kvi_lsm_replay *replay)
     return r == KV_OK ? empty_unused_logs(l, replay) : r;
 }
 
-/** Sets the engine's state from the replay. */
+/** Initializes the engine's state from the result of the log replay. */
 static int adopt(kvi_lsm *l, kvi_lsm_replay *replay)
 {
     kvi_lsm_view *view = kvi_lsm_view_new(l->mem);
@@ -211,7 +212,8 @@ static int adopt(kvi_lsm *l, kvi_lsm_replay *replay)
 
 /* --- orphans ------------------------------------------------------------------------------ */
 
-/** Collects all numbered files that the store refers to, in the order of a listing. */
+/** Collects all numbered files that the store refers to, sorted like a directory listing (by kind,
+ *  then by number). */
 static int refer(const kvi_lsm *l, kvi_buf *files)
 {
     const kvi_version *v = atomic_load(&l->view)->version;
@@ -334,8 +336,8 @@ static bool is_as_closed(const kvi_manifest_state *state, const kvi_lsm_replay *
            replay->last_log == state->closed.newest_log && !replay->last_log_continued;
 }
 
-/** Checks that no write is missing, for a directory with a file that is named like a log but has no
- *  valid header (own_files.h, 3). That file may be a destroyed log. */
+/** A file that is named like a log but has no valid header may be a destroyed log (own_files.h, 3).
+ *  If the directory has such a file, this checks that no write is missing. */
 static int check_ambiguous(kvi_lsm *l, const kvi_manifest_state *state,
                            const kvi_lsm_replay *replay)
 {
@@ -349,7 +351,7 @@ static int check_ambiguous(kvi_lsm *l, const kvi_manifest_state *state,
                       (unsigned long long)replay->files->ambiguous));
 }
 
-/** Checks that the logs have all writes that the store had when it was closed. */
+/** Checks that the write-ahead logs contain all writes that the store had when it was closed. */
 static int check_last_seq(kvi_lsm *l, const kvi_manifest_state *state, const kvi_lsm_replay *replay)
 {
     if (replay->last_seq >= state->closed.last_seq)
@@ -396,9 +398,9 @@ static int recover_from(kvi_lsm *l, const kvi_manifest_state *state, const kvi_d
     return r;
 }
 
-/** Checks that the logs which the last close has recorded exist. A manifest from before release
- *  0.6.0 records no logs besides those. The newest log that such a manifest records may since have
- *  been deleted in favour of an earlier one, so any needed log is accepted in its place. */
+/** Checks that the log files named in the manifest at the last close still exist. A manifest from
+ *  before release 0.6.0 names no other logs. The newest log that such a manifest records may since
+ *  have been deleted in favour of an earlier one, so any needed log is accepted in its place. */
 static int check_last_log(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
 {
     kvi_dir_entry log = {state->closed.newest_log, KVI_FILE_NAME_IS_LOG};
@@ -420,8 +422,9 @@ static int check_last_log(kvi_lsm *l, const kvi_manifest_state *state, const kvi
 static int recover_state(kvi_lsm *l, const kvi_manifest_state *state, const kvi_dir_listing *files)
 {
     const kvi_dir_entry first_log = {state->min_log, KVI_FILE_NAME_IS_LOG};
-    /* New files must get numbers in the range of the newest secret. The highest existing number may
-     * be lower, because a salvage may have found a keyring, but no file with that secret. */
+    /* A file's number selects the secret that encrypts it, and new files must use the newest
+     * secret. The highest existing number may be below that secret's range, because a salvage may
+     * have found a keyring, but no file encrypted with that secret. */
     uint64_t used = kvi_max_u64(files->highest, kvi_crypt_secret_from(l->store.crypt));
     int r = l->salvage.guessed ? KV_OK : kvi_lsm_check_other_manifests(l, state, files);
 
@@ -454,8 +457,8 @@ static int recover_state(kvi_lsm *l, const kvi_manifest_state *state, const kvi_
     return r;
 }
 
-/** Loads the manifest, and lists the store's files. A salvage must not pass over a table that it
- *  fails to read, because the salvage may need a table that the manifest does not name. */
+/** Loads the manifest, and lists the store's files. During a salvage, an unreadable table must not
+ *  be ignored, because the salvage may need it even if the manifest does not list it. */
 static int load_manifest(kvi_lsm *l, kvi_dir_listing *files, kvi_manifest_state *state)
 {
     kvi_lsm_known known = {.prover = {l->mem, l->dir, state->store.id},

@@ -43,7 +43,8 @@ static int list_own(kvi_lsm_known *known, kvi_dir_listing *out)
     return err;
 }
 
-/* Lists the files, if they are those of a store that this version knows. */
+/* Lists the directory's files, if they belong to a store whose format this version of libkv
+ * supports. */
 static int list_store(kvi_os_dir *dir, const kvi_mem *mem, const char *path, kvi_dir_listing *out)
 {
     const kvi_dir_entry lock = {0, KVI_FILE_NAME_IS_LOCK};
@@ -70,7 +71,8 @@ static int unlink_if_there(kvi_os_dir *dir, const char *name)
     return err == KV_ENOENT ? KV_OK : err;
 }
 
-/* Deletes LOCK or PLACE. The store leaves them empty, so one with contents is another program's. */
+/* Deletes the file LOCK or PLACE if it is empty. The store leaves these files empty, so a file with
+ * contents belongs to another program. */
 static int unlink_if_empty(kvi_os_dir *dir, const char *name)
 {
     kvi_os_entry entry;
@@ -198,6 +200,7 @@ int kvi_lsm_remove(kvi_os_fs *fs, const kvi_mem *mem, const char *path)
     if (err)
         return kvi_lsm_foreign_explain(fs, path, err);
     err = remove_in(dir, mem, path);
-    (void)dir->ops->close(dir); /* no write has used this handle */
+    /* Nothing was written through this handle, so an error loses nothing. */
+    (void)dir->ops->close(dir);
     return err;
 }

@@ -109,7 +109,9 @@ static int spill(kvi_lsm_replay *r)
     int result;
 
     kvi_version_edit_init(&edit, l->mem);
-    atomic_store(&l->published, r->last_seq); /* retention.h takes this for the newest sequence */
+    /* The code that decides which entries to keep (retention.h) reads the newest sequence from
+     * here. */
+    atomic_store(&l->published, r->last_seq);
     result = kvi_range_tombstone_edit_add_all(&edit.ranges, kvi_memtable_ranges(oldest));
     /* Records the file numbers in the manifest before a table gets writes that may be unsynced. A
      * salvage skips this step, because it is repeated after a crash. The step is also skipped if
@@ -120,13 +122,13 @@ static int spill(kvi_lsm_replay *r)
     if (result == KV_OK)
         result = kvi_lsm_build_level0(l, oldest, r->version, &f);
     if (result == KV_OK && f) {
-        /* The table is deleted if no manifest names it. But a salvage without a manifest keeps it,
-         * because after a failure the next salvage uses it. */
+        /* The table is deleted if no manifest names it. But a salvage without a manifest keeps the
+         * table, because if this salvage fails, the next one uses the table. */
         atomic_store(&f->doomed, !l->salvage.mixed);
         result = kvi_version_edit_add(&edit, 0, f);
     }
-    /* Syncs each table's name before the next is written, because a salvage concludes from the
-     * newest table that all older ones exist. */
+    /* Syncs the directory before the next table is written, because a salvage that finds a table
+     * assumes that all older tables exist too. */
     if (result == KV_OK)
         result = l->dir->ops->sync(l->dir);
     if (result == KV_OK)
@@ -159,7 +161,8 @@ static int make_space_reading(kvi_lsm_replay *r, size_t need)
 
     if (r->last_seq == r->flushed) /* the first record is too large for the first memtable */
         return replace_empty(r, capacity);
-    if (r->full_count + 1 < KVI_LSM_FULL_MAX) /* one place is kept for the current memtable */
+    /* One slot of KVI_LSM_FULL_MAX is kept for the current memtable. */
+    if (r->full_count + 1 < KVI_LSM_FULL_MAX)
         return set_aside(r, capacity);
     return kvi_error_set(KV_ENOMEM, "the log needs too many memtables; raise kv_options.memory");
 }
@@ -207,7 +210,8 @@ static int take_range(kvi_range_tombstone_edit *ranges, uint64_t tag, kvi_slice 
     return result < 0 ? result : kvi_range_tombstone_edit_add(ranges, t);
 }
 
-/** Adds deleted ranges to ranges, and all other ops to the memtable. Skips ops that are flushed. */
+/** Adds deleted ranges to ranges, and all other ops to the memtable. Skips ops that are already in
+ *  tables. */
 static int insert_ops(kvi_lsm_replay *r, kvi_slice payload, uint32_t count,
                       kvi_range_tombstone_edit *ranges)
 {
@@ -270,8 +274,9 @@ static int replay_record(kvi_lsm_replay *r, const kvi_journal_record *record, bo
     *end = first > r->last_seq + 1;
     if (*end || last <= r->last_seq)
         return KV_OK;
-    /* Without a manifest, the replay begins after the newest entry in a table. That may be inside a
-     * batch, whose last ops were range tombstones or have been compacted away. */
+    /* If the manifest is lost, the replay begins after the newest entry in any table. That point
+     * may be inside a batch, if the batch's last ops were range tombstones or have been compacted
+     * away. */
     if (first <= r->last_seq && !r->lsm->salvage.mixed)
         return kvi_error_set(
             KV_ECORRUPT,
@@ -289,8 +294,8 @@ static int replay_record(kvi_lsm_replay *r, const kvi_journal_record *record, bo
 
             KVI_ASSERT(claimed); /* the new memtable was created with enough space */
         }
-        /* If the budget is enough for r->need, KV_ENOMEM has come from the allocator, and stays an
-         * error. */
+        /* KV_ENOMEM is tolerated only if the memory budget is too small for r->need. Otherwise the
+         * allocator has failed, and that stays an error. */
         r->exceeds_budget = result == KV_ENOMEM && r->need * NEED_FACTOR > r->lsm->budget->limit;
     }
     if (r->exceeds_budget)
@@ -302,8 +307,8 @@ static int replay_record(kvi_lsm_replay *r, const kvi_journal_record *record, bo
     return result;
 }
 
-/** Returns the usable size of a log. It excludes the bytes that closes have appended
- *  (kvi_journal_grow()), because they were not synced. */
+/** Returns the usable size of a log. It excludes the bytes that were appended when the store was
+ *  closed (kvi_journal_grow()), because those bytes were not synced. */
 static uint64_t usable_size(const kvi_journal_reader *reader)
 {
     return reader->noted_size > 0 ? reader->noted_size
@@ -311,7 +316,7 @@ static uint64_t usable_size(const kvi_journal_reader *reader)
 }
 
 /** Keeps a replayed log as a segment, which takes no records yet. On success the segment owns its
- *  file. `records` says whether the log has any. */
+ *  file. `records` says whether the log has any records. */
 static int keep_segment(kvi_lsm_replay *r, const kvi_journal_reader *reader, bool records)
 {
     kvi_lsm_segment *s = kvi_mem_zalloc(r->lsm->mem, 1, sizeof *s);
@@ -345,7 +350,7 @@ static int open_reader(kvi_lsm_replay *r, kvi_os_file *file, const char *name, u
 }
 
 /** Fails if the manifest or a log links to a log that is missing, unless records in a later log
- *  show that nothing is lost. A salvage only records the loss. */
+ *  show that nothing is lost. During a salvage, records the loss instead of failing. */
 static int check_missing(kvi_lsm_replay *r)
 {
     uint64_t missing = r->missing;
@@ -358,14 +363,14 @@ static int check_missing(kvi_lsm_replay *r)
         kvi_error_set(KV_ECORRUPT, "log %06llu.log is missing", (unsigned long long)missing));
 }
 
-/** Handles a record before which sequence numbers are lost. A salvage records the loss and replays
- *  the record. Any other open fails. */
+/** Handles a log record that follows a gap in the sequence numbers. A salvage records the loss and
+ *  replays the record. Any other open fails. */
 static int replay_after_gap(kvi_lsm_replay *r, const kvi_journal_record *record, const char *name,
                             bool *end)
 {
     kvi_lsm_changes *changes = &r->lsm->changes;
-    /* If there is no earlier log, or it was closed cleanly, damage cannot explain the gap. Then the
-     * files are from different times. */
+    /* If there is no earlier log, or it was closed cleanly, damage cannot explain a gap. The gap in
+     * the sequence numbers then means that the directory mixes files from different times. */
     bool is_mixed = record->offset == KVI_JOURNAL_HEADER_LEN && !r->last_log_continued;
     uint64_t first = kvi_get_u64(record->payload.data);
     char after[sizeof " after " + sizeof(kvi_file_name)] = "";
@@ -404,7 +409,8 @@ static int open_log(kvi_lsm_replay *r, uint64_t number, kvi_journal_reader *out)
     return result;
 }
 
-/** Sets *synced if this log or a later one shows that the earlier logs were synced. */
+/** Sets *synced if the log with this number, or a later log, proves that the earlier logs were
+ *  synced. */
 static int follows_synced(kvi_lsm_replay *r, uint64_t number, bool *synced)
 {
     const kvi_dir_entry *end = r->files->files + r->files->count;
@@ -425,8 +431,8 @@ static int follows_synced(kvi_lsm_replay *r, uint64_t number, bool *synced)
     return result;
 }
 
-/** Replays the next record of a log. `records` says whether the log had earlier ones. Sets *end if
- *  a gap ends the replay. */
+/** Replays the next record of a log. `records` says whether the log had earlier records. Sets *end
+ *  if a gap in the sequence numbers ends the replay. */
 static int replay_next(kvi_lsm_replay *r, kvi_journal_reader *reader, bool records, bool *end)
 {
     kvi_lsm *l = r->lsm;
@@ -442,8 +448,8 @@ static int replay_next(kvi_lsm_replay *r, kvi_journal_reader *reader, bool recor
     if (result == KV_OK && *end)
         result = check_missing(r);
     if (result == KV_OK && *end) {
-        /* A gap is harmless only before a log's first record, where a crash may have torn the
-         * unsynced tail of an earlier log. */
+        /* A gap in the sequence numbers is harmless only before a log's first record, where a crash
+         * may have torn the unsynced tail of an earlier log. */
         bool is_loss = records || r->last_log == 0 || l->salvage.begun ||
                        r->files->ambiguous > r->last_with_records;
 
@@ -475,9 +481,9 @@ static int replay_log(kvi_lsm_replay *r, uint64_t number, bool *end)
     if (result == KV_ENOTFOUND)
         result = KV_OK;
     used = reader.at > KVI_JOURNAL_HEADER_LEN || reader.finished || named;
-    /* r->named is the log that is expected next. The link of a log with a lower number is ignored,
-     * because an earlier recovery may have emptied that log, and deleted the log that the link
-     * points to. */
+    /* r->named is the log that is expected next. Each log names its successor. Ignore that link in
+     * a log numbered below r->named, because an earlier recovery may have emptied this log and
+     * deleted its successor. */
     if (number >= r->named)
         r->named = used ? kvi_journal_reader_next_log(&reader) : 0;
     if (!*end && used)
@@ -488,8 +494,8 @@ static int replay_log(kvi_lsm_replay *r, uint64_t number, bool *end)
         reader.at + KVI_JOURNAL_MARK_LEN + KVI_JOURNAL_END_LEN > usable_size(&reader);
     if (records && !*end)
         r->last_with_records = number;
-    /* An empty log is kept only if it was closed cleanly or another file names it. Otherwise its
-     * name may not be on disk, so it is dropped. */
+    /* An empty log is kept only if it was closed cleanly or another file links to it. Otherwise its
+     * directory entry may not be on disk, so it is dropped. */
     kept = result == KV_OK && !*end && (records || reader.finished || named) && !l->read_only;
     if (kept)
         result = keep_segment(r, &reader, records);
@@ -512,8 +518,8 @@ static int flush_soon(kvi_lsm_replay *r)
     return result == KV_ENOMEM ? KV_OK : result;
 }
 
-/** Adds a memtable for the records that a read-only session writes. If the log fills the budget,
- *  these records use the rest of the current memtable instead. */
+/** Adds a memtable for the records that a read-only session writes in memory. If the replayed log
+ *  fills the memory budget, these records use the rest of the current memtable instead. */
 static int add_own_memtable(kvi_lsm_replay *r)
 {
     int result = set_aside(r, OWN_BYTES);

@@ -14,7 +14,7 @@
 #include "engine/sstable/table_format.h"
 #include "system/base/bytes.h"
 
-#define SHOWN_MAX 80u /* limit of a key's text, with its NUL */
+#define SHOWN_MAX 80u /* most bytes of a key as printed in a message, including the NUL */
 
 void kvi_lsm_salvage_init(kvi_lsm *l, bool wanted, uint8_t layout)
 {
@@ -82,7 +82,7 @@ static const char *show_key(const kvi_lsm *l, kvi_slice key, char out[KVI_SST_KE
     const uint8_t *p = kvi_slice_bytes(key);
     size_t len = 0;
 
-    if (l->store.crypt) /* an encrypted store shows only the key's length */
+    if (l->store.crypt) /* for an encrypted store, the text shows only the key's length */
         return kvi_sst_key_text(&l->sst, key, out);
     for (size_t i = 0; i < key.len && len + 5 < SHOWN_MAX; i++)
         len += (size_t)snprintf(out + len, SHOWN_MAX - len,
@@ -102,7 +102,8 @@ void kvi_lsm_salvage_log_losses(kvi_lsm *l, const kvi_version *v, const kvi_vers
             kvi_file_name_table(name, f->number);
             if (left ? kvi_lsm_salvage_has_table(left, f->number) : !is_damaged(&l->salvage, name))
                 continue;
-            if (left) /* without memory, the table gets no placeholder file */
+            /* If the append runs out of memory, the table just gets no placeholder file. */
+            if (left)
                 (void)!kvi_buf_append(&l->salvage.missing, &f->number, sizeof f->number);
             kvi_os_log(&l->env, KV_LOG_WARN, "salvage-table", kvi_log_text("file", name),
                        kvi_log_text("lost", left ? "all" : "some"),
@@ -120,9 +121,9 @@ void kvi_lsm_salvage_note_table(void *lsm, uint64_t table)
     kvi_file_name name;
 
     kvi_file_name_table(name, table);
+    /* If this runs out of memory, the damaged file is not preserved. */
     if (!is_damaged(&l->salvage, name))
-        (void)!kvi_lsm_salvage_accept_loss(l, name,
-                                           KV_ECORRUPT); /* without memory the file is not kept */
+        (void)!kvi_lsm_salvage_accept_loss(l, name, KV_ECORRUPT);
 }
 
 void kvi_lsm_salvage_note_key(kvi_lsm *l, kvi_slice key)
@@ -176,8 +177,8 @@ static int write_stand_in(kvi_os_dir *dir, uint64_t table)
     return r;
 }
 
-/* The salvage is in force already, so a failure here does not fail the open. A table that could not
- * be opened already has its NAME.damaged file, and needs no placeholder. */
+/* The salvage is in force already, so a failure here does not fail the open. If a table exists but
+ * could not be opened, it has already been renamed to NAME.damaged, and needs no placeholder. */
 void kvi_lsm_salvage_leave_stand_ins(kvi_lsm *l)
 {
     const kvi_buf *missing = &l->salvage.missing;

@@ -1,5 +1,6 @@
 /*
- * Restores the order of a version that a salvage has built from all tables found; see salvage.h.
+ * A salvage may put all tables that it finds into one version, with their levels out of order. This
+ * file restores the order; see salvage.h.
  *
  * Merges all tables by key and sequence, like a compaction. The new tables are the whole store, so
  * deletes and hidden entries are dropped.
@@ -18,7 +19,7 @@ typedef struct rewrite {
     kvi_lsm_retention retention;
     kvi_lsm_output output;
     kvi_version_edit edit; /* adds the new tables */
-    kvi_buf last_key;      /* last key of the input */
+    kvi_buf last_key;      /* the key most recently read from the input */
     uint64_t last_seq;     /* sequence of the last entry; 0: there was none */
 } rewrite;
 
@@ -74,7 +75,8 @@ static int close_output(rewrite *w)
 
     if (r < 0)
         return r;
-    atomic_store(&f->doomed, true); /* deleted unless the manifest names it */
+    /* The file will be deleted, unless the edit that adds it reaches the manifest. */
+    atomic_store(&f->doomed, true);
     return kvi_version_edit_add(&w->edit, LEVEL, f);
 }
 
@@ -143,7 +145,8 @@ static int replace(rewrite *w, kvi_version **version)
     if (r < 0)
         return r;
     kvi_lsm_salvage_log_losses(w->l, *version, NULL);
-    kvi_lsm_disk_space_sub(w->l, kvi_version_bytes(*version)); /* the old tables are orphans now */
+    /* No version refers to the old tables any more. */
+    kvi_lsm_disk_space_sub(w->l, kvi_version_bytes(*version));
     kvi_version_unref(*version);
     *version = next;
     w->l->salvage.mixed = w->l->sst.ignore_filters = false;

@@ -21,7 +21,7 @@
 #include "engine/lsm/write/log_record.h"
 #include "engine/sstable/table.h"
 
-/** Consecutive sequences that a log has. */
+/** A range of consecutive sequence numbers found in one log file. */
 typedef struct run {
     uint64_t log, first, last;
 } run;
@@ -29,8 +29,8 @@ typedef struct run {
 typedef struct survey {
     kvi_lsm *l;
     uint64_t flushed, min_log; /* flushed_seq and min_log of the manifest */
-    /* The sequence ranges of all logs, as `run`, in the order of the logs. Wholly flushed ones are
-     * left out. */
+    /* The sequence ranges of all logs, as an array of `run` in the order of the logs. Ranges that
+     * are entirely flushed are left out. */
     kvi_buf runs;
 } survey;
 
@@ -62,7 +62,8 @@ static int note_record(survey *s, uint64_t log, const kvi_journal_record *record
     return KV_OK;
 }
 
-/** Adds the sequence ranges of a log to s. Skips damage, as the replay of a salvage does. */
+/** Adds the ranges of sequence numbers that a log contains to s. Skips damage, as the replay of a
+ *  salvage does. */
 static int read_records(survey *s, kvi_os_file *file, const char *name, uint64_t log)
 {
     const kvi_lsm *l = s->l;
@@ -103,8 +104,9 @@ static int read_log(survey *s, uint64_t log)
     return r == KV_ENOTFOUND || r == KV_ECORRUPT || r == KV_EFORMAT ? KV_OK : r;
 }
 
-/** Reads the sequence ranges of the logs into s. Skips flushed logs from before a key change,
- *  because they could be forged. The caller must call survey_end(), even after a failure. */
+/** Reads the sequence ranges of the logs into s. Skips flushed logs from before a change of the
+ *  encryption key, because they could be forged. The caller must call survey_end(), even after a
+ *  failure. */
 static int survey_begin(survey *s, kvi_lsm *l, const kvi_dir_listing *files,
                         const kvi_manifest_state *state)
 {
@@ -124,8 +126,8 @@ static void survey_end(survey *s)
     kvi_buf_deinit(&s->runs);
 }
 
-/** Returns the first sequence from seq on that the manifest does not account for: it is neither
- *  flushed, nor in a needed log. */
+/** Returns the first sequence from seq on that is neither flushed nor in a log that the manifest
+ *  needs. */
 static uint64_t next_unknown(const survey *s, uint64_t seq)
 {
     const run *runs = runs_begin(s);
@@ -194,8 +196,8 @@ static int read_table(const survey *s, const kvi_dir_entry *f, bool *found)
 
 /* --- the decision ------------------------------------------------------------------------- */
 
-/** Sets *found to whether f is an unused table or log with a write that the manifest does not
- *  account for. */
+/** Sets *found to whether f is a table or log that the manifest does not use, and that has a write
+ *  that the manifest does not account for. */
 static int has_unknown(const survey *s, const kvi_manifest_state *state, const kvi_dir_entry *f,
                        bool *found)
 {
@@ -232,8 +234,8 @@ static int find_newer(const survey *s, const kvi_dir_listing *files,
     return r;
 }
 
-/** Marks a log to be kept if the replay from this state skips its records, because the tables with
- *  these writes may be missing. */
+/** Marks each log to be kept if a replay from `state` would skip its records, because the tables
+ *  that should have these writes may be missing. */
 static int keep_skipped_logs(const survey *s, const kvi_manifest_state *state)
 {
     const run *runs = runs_begin(s);

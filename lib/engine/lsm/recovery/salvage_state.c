@@ -5,8 +5,8 @@
  *    the header of each log and manifest. Without one of these files, nothing can be read. CURRENT
  *    counts as missing if no log or manifest has the identity in CURRENT, and two of them agree on
  *    another identity.
- * 2. The newest manifest is as good as the one that CURRENT named, if it is intact and all of its
- *    tables exist, and no other file has later writes (salvage_newer.c).
+ * 2. The newest manifest can replace the one that CURRENT named if it is intact, all of its tables
+ *    exist, and no other file has later writes (salvage_newer.c).
  * 3. Otherwise each table that can be opened belongs to the store. Some may have been compacted but
  *    not deleted yet, or may be incomplete. Merging them by sequence does no harm, except that a
  *    deleted key may reappear if its delete was compacted away.
@@ -16,9 +16,9 @@
  *    key is checked against that keyring before any other file is judged. A CURRENT with an older
  *    keyring counts as missing.
  * 6. Anyone can forge an unencrypted table, and the holder of an old key can forge a table from
- *    before the key change. So if no manifest names a table, the options must allow it. An
- *    unencrypted table needs KV_ENCRYPT_EXISTING, and a table with an old secret needs that flag or
- *    old_store_key.
+ *    before the key change. So a table that no manifest names is accepted only if the options allow
+ *    that. An unencrypted table needs KV_ENCRYPT_EXISTING, and a table with an old secret needs
+ *    that flag or old_store_key.
  * 7. The table format is the highest that the manifest or a table has. So every release that could
  *    read the store can still read it after the salvage.
  */
@@ -81,8 +81,9 @@ static int read_identity(kvi_lsm *l, const kvi_dir_listing *files)
                          "which cannot be read from CURRENT, a manifest or a log");
 }
 
-/** Sets *foreign to whether CURRENT, which has l->store.id, is from another store: no log or
- *  manifest has that id, and two agree on another. */
+/** Sets *foreign to whether the file CURRENT is from another store. l->store.id was read from
+ *  CURRENT. The file is foreign if no log or manifest has that id, and two of them agree on another
+ *  id. */
 static int check_current(const kvi_lsm *l, const kvi_dir_listing *files, bool *foreign)
 {
     uint8_t header[HEADER_LEN], previous[sizeof l->store.id];
@@ -108,7 +109,7 @@ static int check_current(const kvi_lsm *l, const kvi_dir_listing *files, bool *f
 
 /** Unlocks the newest intact keyring in the header of a log or manifest, because CURRENT may be an
  *  older copy. If the keyring of CURRENT is unlocked already, `newest` is the manifest number in
- *  CURRENT. Otherwise it is 0. */
+ *  CURRENT. Otherwise `newest` is 0. */
 static int find_keyring(kvi_lsm *l, const kvi_dir_listing *files, uint64_t newest)
 {
     /* If no keyring is found, the store is unencrypted. */
@@ -162,8 +163,8 @@ static int find_identity(kvi_lsm *l, kvi_dir_listing *files, uint64_t *named)
 /* --- manifests ---------------------------------------------------------------------------- */
 
 /** Reads as much of one manifest as possible, and sets *whole if that is all of it. Returns
- *  KV_ENOTFOUND if nothing can be read. Appends the numbers of the tables that its edits have
- *  removed to `removed`. */
+ *  KV_ENOTFOUND if nothing can be read. Appends the numbers of the tables that the manifest's edits
+ *  have removed to `removed`. */
 static int read_manifest(kvi_lsm *l, uint64_t number, kvi_manifest_state *out, kvi_buf *removed,
                          bool *whole)
 {
@@ -187,8 +188,8 @@ static int read_manifest(kvi_lsm *l, uint64_t number, kvi_manifest_state *out, k
 
 /**
  * Reads the manifest that CURRENT named or, if that fails, the newest one that can be read at least
- * in part. Returns KV_ENOTFOUND if there is none. Sets *whole if the manifest that was read is as
- * good as the one that CURRENT named.
+ * in part. Returns KV_ENOTFOUND if there is none. Sets *whole if the manifest that was read can be
+ * trusted as much as the one that CURRENT named.
  *
  * A manifest that is newer than the one CURRENT names is from an unfinished salvage, and is not
  * trusted. Such a manifest does not record which tables were removed earlier, and those tables may
@@ -217,7 +218,8 @@ static int read_manifests(kvi_lsm *l, const kvi_dir_listing *files, uint64_t nam
 
 /* --- tables ------------------------------------------------------------------------------- */
 
-/** If the store's layout was lost with the manifest, derives it from the keys of this table. */
+/** If the store's layout (its kind, such as standalone) was lost with the manifest, derives it from
+ *  the keys of this table. */
 static int note_keys(kvi_lsm *l, kvi_sst_table *t)
 {
     kvi_cursor *c;
@@ -252,7 +254,7 @@ static int file_of(kvi_lsm *l, kvi_sst_table *t, uint64_t number, uint64_t size,
     return *out ? KV_OK : kvi_error_set(KV_ENOMEM, "cannot allocate memory for a table");
 }
 
-/** Returns the version's description of a table, or NULL. */
+/** Returns the entry of v for the table with this file number, or NULL. */
 static kvi_version_file *find_known(const kvi_version *v, uint64_t number)
 {
     for (uint32_t level = 0; v && level < KVI_LSM_LEVELS; level++)
@@ -279,8 +281,8 @@ static int open_file(kvi_lsm *l, const char *name, uint64_t number, const kvi_ve
     return r;
 }
 
-/** Returns whether the store may take this table although no manifest names it. A table without the
- *  newest secret could be forged, so the options must allow it explicitly. */
+/** Returns whether the store may accept this table although no manifest names it. A table that is
+ *  not encrypted with the newest key could be forged, so the options must allow it explicitly. */
 static bool accepts_unnamed(const kvi_crypt *crypt, uint64_t number)
 {
     const kvi_crypt_keys keys = kvi_crypt_keys_of(crypt);
@@ -437,14 +439,16 @@ static int collect_tables(kvi_lsm *l, const kvi_dir_listing *listing, const kvi_
 
 /* --- the whole salvage -------------------------------------------------------------------- */
 
-/** Replaces the store's seeds and layout, which were lost with the manifest. The causal contexts of
- *  clients become invalid, because their MACs need the lost seed. */
+/** Chooses new hash seeds and a layout for the store, because the old ones were lost with the
+ *  manifest. The causal contexts of clients become invalid, because their MACs need the lost
+ *  seed. */
 static int guess(kvi_lsm *l, kvi_manifest_state *s)
 {
     uint64_t seeds[2];
     int r = kvi_os_rand_numbers(l->env.rand, seeds, 2);
 
-    /* Logs from before the last key change are not needed, because that change has flushed them. */
+    /* Logs from before the last change of the encryption key are not needed, because that change
+     * has flushed them. */
     *s = (kvi_manifest_state){.min_log = kvi_crypt_newest_from(l->store.crypt)};
     s->next_file = kvi_max_u64(s->min_log, 1) + 1;
     l->store.filter_seed = seeds[0];
@@ -455,7 +459,8 @@ static int guess(kvi_lsm *l, kvi_manifest_state *s)
     return r;
 }
 
-/** Lists the store's files again, now that its id and the state s help to recognize them. */
+/** Lists the store's files again, because the store's id and the state s are now known, and help to
+ *  recognize its files. */
 static int list_again(kvi_lsm *l, kvi_dir_listing *files, uint64_t named,
                       const kvi_manifest_state *s)
 {
@@ -486,7 +491,8 @@ static int find_state(kvi_lsm *l, kvi_dir_listing *files, kvi_buf *removed, kvi_
     if (r == KV_OK && !whole) {
         l->salvage.mixed = true;
         s.closed = (kvi_manifest_closed){0};
-        s.has_log = false; /* a lost edit may have freed the log min_log */
+        /* A lost manifest edit may have made the log numbered min_log obsolete. */
+        s.has_log = false;
         r = kvi_lsm_salvage_accept_loss(
             l, NULL,
             kvi_error_set(
@@ -506,7 +512,7 @@ static int find_state(kvi_lsm *l, kvi_dir_listing *files, kvi_buf *removed, kvi_
 
 int kvi_lsm_salvage_state(kvi_lsm *l, kvi_dir_listing *files, int err, kvi_manifest_state *out)
 {
-    kvi_buf removed; /* uint64_t each: table numbers */
+    kvi_buf removed; /* the numbers of removed tables, as uint64_t */
     int r;
 
     if (err == KV_ENOENT)

@@ -29,8 +29,8 @@ static int read_entries(kvi_sst_table *t)
 
 /** Returns KV_ECORRUPT if entries of the table are lost, or if the end of its file is missing
  *  although no entry is lost. A salvage must handle the second case, too. In a standalone store,
- *  the usual damage handling never replaces an incomplete file, because a running copy may still
- *  complete it. */
+ *  the usual damage handling never replaces an incomplete file, because a program may still be
+ *  copying that file. */
 static int check_table(const kvi_lsm *l, const kvi_version_file *f)
 {
     const kvi_sst_built recorded = kvi_lsm_file_recorded(f);
@@ -103,8 +103,8 @@ int kvi_lsm_salvage_tables(kvi_lsm *l, const kvi_dir_listing *files, kvi_version
     return r;
 }
 
-/** Copies everything readable in f to a new table of the same level. Writes none if there is
- *  nothing. */
+/** Copies everything readable in f to a new table of the same level. Writes no table if nothing is
+ *  readable. */
 static int copy(kvi_lsm *l, uint32_t level, kvi_version_file *f, kvi_version_edit *edit)
 {
     kvi_lsm_output output = {.lsm = NULL};

@@ -12,13 +12,17 @@
 #include "system/base/check.h"
 
 #define FILES            KVI_LSM_BALLAST_FILES
-#define PROBE_FILE       FILES /* the index in the name of the file for trial allocations */
-#define PROBE_PAUSE_NS   (100 * KVI_MS_NS)    /* between quota tests of an unchanged store */
-#define WRITING_PAUSE_NS (500 * KVI_MS_NS)    /* least time between quota tests that write zeros */
-#define LIMIT_AGE_NS     (60 * KVI_SECOND_NS) /* age at which a hidden disk limit is tested again */
-/* A trial allocation has at least PROBE_BUDGETS times the memory budget, or PROBE_LEAST bytes if
- * that is less. So the trial finds a small quota early, while there is still space for the ballast
- * that a small disk needs. */
+/* The number in the name of the file that tests for free disk space. */
+#define PROBE_FILE       FILES
+/* Pause between tests for a disk quota while the store's size is unchanged. */
+#define PROBE_PAUSE_NS   (100 * KVI_MS_NS)
+/* Least time between tests for a disk quota, if a test has to write zeros. */
+#define WRITING_PAUSE_NS (500 * KVI_MS_NS)
+/* Time after which a limit found by trial, such as a quota, is tested again. */
+#define LIMIT_AGE_NS     (60 * KVI_SECOND_NS)
+/* A trial allocation of disk space tests for a quota. Its least size is min(PROBE_BUDGETS * memory
+ * budget, PROBE_LEAST). So the trial finds a small quota early, while there is still space for the
+ * ballast (files that reserve space) that a small disk needs. */
 #define PROBE_BUDGETS    8u
 #define PROBE_LEAST      (UINT64_C(32) << 20)
 
@@ -113,7 +117,7 @@ static uint32_t count_files(const kvi_lsm_ballast *b)
     return count;
 }
 
-/** Returns the smallest file, or FILES if there is none. */
+/** Returns the index of the smallest ballast file, or FILES if there is none. */
 static uint32_t smallest(const kvi_lsm_ballast *b)
 {
     uint32_t least = FILES;
@@ -124,7 +128,8 @@ static uint32_t smallest(const kvi_lsm_ballast *b)
     return least;
 }
 
-/** Creates another file. Sets *lacks if the disk refuses it. Returns whether the file exists. */
+/** Creates another ballast file. If the disk refuses the file, sets *lacks to what the disk lacks.
+ *  Returns whether the file exists. */
 static bool create(kvi_lsm *l, uint64_t bytes, enum kvi_lsm_lack *lacks)
 {
     kvi_lsm_ballast *b = l->disk_space.ballast;
@@ -283,8 +288,9 @@ bool kvi_lsm_ballast_release(kvi_lsm *l)
         any = true;
     if (any)
         b->paused_ns = now_ns(l) + KVI_SECOND_NS;
-    /* Lets failed work try again. That includes work that has used up the ballast by itself. Such
-     * work was planned for more space than the disk has, and its retry is planned smaller. */
+    /* Lets background work that failed for lack of space try again, even work that itself used up
+     * the ballast (the reserved disk space). Such work was planned for more space than the disk
+     * has, and its retry is planned smaller. */
     if (any || (b->given && now_ns(l) >= b->replanned_ns)) {
         b->replanned_ns = now_ns(l) + KVI_SECOND_NS;
         atomic_store(&l->disk_space.retries, UINT32_MAX);
@@ -310,7 +316,8 @@ bool kvi_lsm_ballast_release_old(kvi_lsm *l, const kvi_dir_listing *files)
 
 void kvi_lsm_ballast_note_no_file(kvi_lsm *l)
 {
-    /* Lets work that has just failed try again, because the retry is planned with fewer files. */
+    /* If the shortage of files is new, let the failed background work retry, because it will now
+     * plan to create fewer files. */
     if (!kvi_lsm_ballast_files_are_scarce(l))
         atomic_store(&l->disk_space.retries, UINT32_MAX);
     atomic_store(&l->disk_space.ballast->few_files_ns, now_ns(l) + LIMIT_AGE_NS);
@@ -342,23 +349,23 @@ static bool probe_is_due(const kvi_lsm *l, uint64_t used, uint64_t most)
     uint64_t age_ns = now_ns(l) - atomic_load(&b->probed_ns);
     bool changed = used != b->probed_used || age_ns >= PROBE_PAUSE_NS;
 
-    /* A store that does not grow needs no test, unless a call has failed or an earlier session has
-     * left ballast, perhaps at a quota. */
+    /* If the store has not grown, skip the trial allocation. Do not skip it if a file system call
+     * has failed, or if an earlier session, which may have hit a quota, has left ballast files. */
     if (!atomic_load(&b->grown) && !b->refused && !b->inherited)
         return false;
     if (b->refused)
         return true;
     if (atomic_load(&l->disk_space.quota) == 0)
         return !atomic_load(&b->probes_write) && used + most - most / 4 > b->proved && changed;
-    /* A failing trial allocation is slow on btrfs. So a known quota is tested often only while puts
-     * are refused. */
+    /* A failing trial allocation is slow on btrfs. So once a disk quota is known, it is retested
+     * frequently only while puts are being refused. */
     if (!kvi_lsm_disk_space_is_low(l))
         return age_ns >= LIMIT_AGE_NS;
     return atomic_load(&b->probes_write) ? age_ns >= WRITING_PAUSE_NS : changed;
 }
 
-/** Tries to allocate `most` bytes, and records a quota if the disk gives fewer. Returns whether the
- *  disk gave all of them. Requires the lock. */
+/** Tries to allocate `most` bytes of disk space, and records a disk quota if the disk gives fewer.
+ *  Returns whether the disk gave all of them. Requires the lock. */
 static bool probe_for(kvi_lsm *l, uint64_t used, uint64_t most, bool may_write)
 {
     kvi_lsm_ballast *b = l->disk_space.ballast;
@@ -378,14 +385,15 @@ static bool probe_for(kvi_lsm *l, uint64_t used, uint64_t most, bool may_write)
     return got == most;
 }
 
-/** Looks for a hidden disk quota, or checks whether a known one still holds, if that is due.
- *  Requires the lock. */
+/** If a test is due, looks for a disk quota that the file system does not report, or checks whether
+ *  a known one still holds. Requires the lock. */
 static void probe(kvi_lsm *l, uint64_t needed)
 {
     kvi_lsm_ballast *b = l->disk_space.ballast;
     uint64_t used = kvi_lsm_disk_space_files(l), quota = atomic_load(&l->disk_space.quota);
     uint64_t left = quota - kvi_min_u64(used, quota);
-    /* The trial allocation leaves half of the free space to other programs. */
+    /* The trial allocation that tests for a quota leaves half of the free space to other
+     * programs. */
     uint64_t allowed = kvi_lsm_disk_space_reported(l) / 2;
     uint64_t least = kvi_min_u64(PROBE_BUDGETS * (uint64_t)l->budget->limit, PROBE_LEAST);
     uint64_t most = kvi_min_u64(kvi_max_u64(2 * needed, least), allowed);
@@ -395,8 +403,9 @@ static void probe(kvi_lsm *l, uint64_t needed)
     if (quota == 0) {
         (void)probe_for(l, used, most, b->refused);
     } else {
-        /* A known quota has made the store shrink its sizes, so `needed` is small, too. The quota
-         * therefore counts as gone only if the reserve for a large disk would fit. */
+        /* Because of the known quota, the store has shrunk its sizes, so `needed` is small and
+         * fitting it proves little. The quota counts as lifted only if the reserve for a large disk
+         * would fit. */
         uint64_t usual = kvi_min_u64(left + left / 2 + KVI_LSM_BALLAST_LEAST_BYTES, allowed);
         uint64_t ample = kvi_min_u64(kvi_max_u64(most, 2 * l->room.ample.reserve_bytes), allowed);
 

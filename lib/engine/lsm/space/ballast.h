@@ -13,9 +13,9 @@
  *    left either. Puts are refused then, while the ballast still has what deletes need.
  * 3. disk_space.c decides the size of the ballast, which takes at most seven eighths of the space
  *    left.
- * 4. The files are never synced, because a file that a power loss takes frees its space. They have
- *    fixed names, and no listing of the store includes them. A session looks for them only when it
- *    needs them.
+ * 4. The files are never synced, because a file that is lost in a power failure only frees its
+ *    space. They have fixed names, and no listing of the store includes them. A session looks for
+ *    them only when it needs them.
  * 5. On a small disk, the limit kv_options.disk counts like the size of the disk.
  * 6. A quota is found before it is reached, by a *probe*: a brief trial allocation of twice the
  *    space that the store may need before its next measurement. The result counts like the size of
@@ -37,16 +37,19 @@
 #include "system/os/fs.h"
 #include "system/os/lock.h"
 
-#define KVI_LSM_BALLAST_FILES       16u /* limit of the number of files */
-/* The smallest ballast has as many files as deletes need at once: three log segments, a flushed
- * table, and two tables of a compaction. Its bytes suffice for the deletes of a store with a few
- * keys. */
+/* The most files that the ballast consists of. */
+#define KVI_LSM_BALLAST_FILES       16u
+/* The ballast is a set of files that reserve disk space for deletes. Its minimum is as many files
+ * as deletes need at once: three log segments, a flushed table, and two tables of a compaction. Its
+ * bytes suffice for the deletes of a store with a few keys. */
 #define KVI_LSM_BALLAST_LEAST_FILES 6u
 #define KVI_LSM_BALLAST_LEAST_BYTES (UINT64_C(24) << 10)
 
 /* Up to libkv 0.5.0, the ballast was one file, named like an unfinished log segment. */
-#define KVI_LSM_OLD_BALLAST_NO    1u /* the number in the old ballast's file name; no log has it */
-#define KVI_LSM_OLD_BALLAST_CHUNK (16u << 10) /* the old ballast's size is a multiple of this */
+/* The number in the old ballast's file name; no log has that number. */
+#define KVI_LSM_OLD_BALLAST_NO    1u
+/* The size of the ballast file of libkv 0.5.0 and earlier is a multiple of this. */
+#define KVI_LSM_OLD_BALLAST_CHUNK (16u << 10)
 
 typedef struct kvi_lsm kvi_lsm;
 struct kvi_dir_listing;
@@ -58,18 +61,19 @@ typedef struct kvi_lsm_ballast_size {
 
 typedef struct kvi_lsm_ballast {
     kvi_os_dir *dir;      /* the real directory, without the wrapper of ballast_dir.h */
-    _Atomic bool started; /* the store is open, and not closing */
+    _Atomic bool started; /* the store has finished opening, and is not closing */
     _Atomic bool written; /* the store has written to a file since it was opened */
     _Atomic bool grown;   /* the store has created a file since it was opened, or is about to */
     _Atomic uint32_t probes;
     _Atomic uint64_t probed_ns; /* when the disk was last tested for space */
-    /* After the disk has refused a new file: files are scarce until this time. */
+    /* Set when the disk refuses to create a file. Until this time, the disk counts as short of
+     * inodes. */
     _Atomic uint64_t few_files_ns;
     _Atomic bool probes_write; /* the file system allocates space only by writing it */
     kvi_os_mutex lock;         /* protects the rest; held while the files change */
-    bool found;                /* the ballast files of earlier sessions were looked for */
+    bool found;                /* the search for ballast files of earlier sessions is done */
     bool inherited;            /* an earlier session has left ballast files */
-    bool refused;              /* a call has found no space since the last test for a quota */
+    bool refused; /* a file operation has run out of space since the last test for a disk quota */
     uint64_t bytes[KVI_LSM_BALLAST_FILES]; /* size of each file; 0: it does not exist */
     kvi_lsm_ballast_size wanted;
     uint64_t most_held; /* the largest size of the ballast in this session */
@@ -78,33 +82,35 @@ typedef struct kvi_lsm_ballast {
     /* Work that has used up ballast files and still failed gets a retry, but not before this
      * time. */
     uint64_t replanned_ns;
-    uint64_t proved; /* size to which the store's files could grow at the last test for a quota */
-    uint64_t probed_used; /* size of the store's files at the last test for a quota */
+    /* Size up to which the store's files can grow, as shown by the last test for a disk quota. */
+    uint64_t proved;
+    /* Size of the store's files when the store last tested for a disk quota. */
+    uint64_t probed_used;
 } kvi_lsm_ballast;
 
-/** Takes over the ballast files of earlier sessions, unless that was done. */
+/** Takes over the ballast files of earlier sessions, unless that was done already. */
 void kvi_lsm_ballast_find(kvi_lsm *l);
 
-/** Sets the size of the ballast, and creates or deletes files for it. */
+/** Sets the size of the ballast, and creates or deletes its files. */
 void kvi_lsm_ballast_resize(kvi_lsm *l, kvi_lsm_ballast_size size);
 
-/** Creates the files that the ballast lacks, as far as there is space. Keeps this thread's
- *  error detail. */
+/** Creates the missing ballast files, as far as the disk has space. Keeps this thread's error
+ *  detail. */
 void kvi_lsm_ballast_refill(kvi_lsm *l);
 
 /** Deletes the smallest ballast file, to free its space. Returns false if there is none. Requires
  *  the ballast's lock. */
 bool kvi_lsm_ballast_give(kvi_lsm *l);
 
-/** Returns whether the ballast is so small that only the log and the manifest may use its bytes,
- *  and tables may not. Requires the ballast's lock. */
+/** Returns whether the ballast is so small that only the log and the manifest may use it, and
+ *  tables may not. Requires the ballast's lock. */
 bool kvi_lsm_ballast_is_for_journals(kvi_lsm *l);
 
 /** Deletes all ballast files, so that work which has run out of disk space can start over. This is
  *  needed if the failed call, such as a sync, cannot simply be repeated. Deletes nothing if the
- *  ballast is so small that only the log and the manifest may use it (7). Returns whether any file
- *  was deleted. The ballast is not refilled for a second, so that the work starts over only
- *  once. */
+ *  ballast is so small that only the log and the manifest may use it (rule 7 above). Returns
+ *  whether any file was deleted. The ballast is not refilled for a second, so that the work starts
+ *  over only once. */
 bool kvi_lsm_ballast_release(kvi_lsm *l);
 
 /** Like kvi_lsm_ballast_release(), but if the single ballast file of libkv 0.5.0 exists, deletes
@@ -115,15 +121,15 @@ bool kvi_lsm_ballast_release_old(kvi_lsm *l, const struct kvi_dir_listing *files
  *  bytes that the store may need. */
 void kvi_lsm_ballast_probe(kvi_lsm *l, uint64_t needed);
 
-/** Returns whether a limit that the disk does not report was found, and should be tested again
- *  because it may be gone. */
+/** Returns whether a hidden disk limit, such as a quota, was found earlier and is due for another
+ *  test, because the limit may have been lifted. */
 bool kvi_lsm_ballast_limit_is_stale(const kvi_lsm *l);
 
 /** Notes that the disk has refused a new file. Disk space is low until a measurement says
  *  otherwise. */
 void kvi_lsm_ballast_note_no_file(kvi_lsm *l);
 
-/** Returns whether the disk has lately refused a new file. */
+/** Returns whether the disk has lately refused to create a file. */
 bool kvi_lsm_ballast_files_are_scarce(const kvi_lsm *l);
 
 /** Returns whether this is the name of a file of the ballast. */

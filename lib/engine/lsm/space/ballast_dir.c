@@ -23,11 +23,12 @@ typedef struct ballast_file {
 
 /* --- repeating a call --------------------------------------------------------------------- */
 
-/** The attempts at one call. All attempts after the first hold the lock of the ballast, so that no
- *  other thread refills the ballast with the freed space. */
+/** The state of a file system call that is retried after freeing ballast (files that reserve disk
+ *  space). Retries hold the ballast's lock, so that no other thread refills the ballast with the
+ *  freed space. */
 typedef struct attempts {
     kvi_lsm *lsm;
-    uint32_t probes; /* number of trial allocations before the first attempt */
+    uint32_t probes; /* the count of trial allocations as it was before the first attempt */
     bool locked;
     bool for_table; /* the call writes a file that is not known to be a log or a manifest */
 } attempts;
@@ -38,7 +39,8 @@ static attempts attempts_begin(kvi_lsm *l)
 
     if (KVI_UNLIKELY(!atomic_load(&b->written)) && atomic_load(&b->started) &&
         !atomic_exchange(&b->written, true) && l->room.followed)
-        kvi_lsm_task_request(&l->clean_task); /* the task measures, and so creates the ballast */
+        /* The task measures the disk space, which also creates the ballast files. */
+        kvi_lsm_task_request(&l->clean_task);
     /* The file system does not enforce kv_options.disk, so no call fails at that limit. Instead,
      * ballast is given up here when the store's files exceed the limit (ballast.h, 5). */
     if (KVI_UNLIKELY(atomic_load(&l->disk_space.held) > 0 && kvi_lsm_disk_space_exceeds_limit(l))) {
@@ -50,8 +52,9 @@ static attempts attempts_begin(kvi_lsm *l)
     return (attempts){.lsm = l, .probes = atomic_load(&b->probes)};
 }
 
-/** Returns whether to make another attempt, and frees a ballast file for it. `no_space` says that
- *  the last attempt has failed for lack of space, and can be repeated. */
+/** Returns whether to make another attempt, and if so deletes a ballast file to free disk space for
+ *  that attempt. `no_space` says that the last attempt has failed for lack of space, and can be
+ *  repeated. */
 static bool again(attempts *a, bool no_space)
 {
     kvi_lsm_ballast *b = a->lsm->disk_space.ballast;
@@ -59,7 +62,8 @@ static bool again(attempts *a, bool no_space)
     if (no_space && !a->locked) {
         kvi_os_mutex_lock(&b->lock);
         a->locked = b->refused = true;
-        if (atomic_load(&b->probes) != a->probes) /* a trial allocation may have held the space */
+        /* A concurrent test for free disk space may have occupied the space. */
+        if (atomic_load(&b->probes) != a->probes)
             return true;
     }
     if (no_space && !(a->for_table && kvi_lsm_ballast_is_for_journals(a->lsm)) &&
@@ -103,9 +107,9 @@ static int file_append(kvi_os_file *base, uint64_t offset, const void *data, siz
         most = kvi_max_size(most, *done);
     } while (again(&a, err == KV_ENOSPC && *done < len));
     *done = most;
-    /* The log is preallocated, so it lacks space only if its blocks are shared with a copy. In that
-     * case, marks disk space as low, so that puts are refused and deletes get the rest of the
-     * ballast. */
+    /* The log is preallocated, so it lacks space only if the file system shares its blocks with a
+     * cloned file. In that case, marks disk space as low, so that puts are refused and deletes get
+     * the rest of the ballast (the reserved disk space). */
     if (KVI_UNLIKELY(a.locked) && atomic_load(&a.lsm->disk_space.ballast->started)) {
         atomic_store(&a.lsm->disk_space.low, true);
         kvi_lsm_task_request(&a.lsm->clean_task);

@@ -18,18 +18,20 @@
 /* For a store in memory: the number of keys to reserve memory for. These keys are in the buffers of
  * a flush and a compaction, and in the bounds and indexes of the parts of a split table. */
 #define WORK_KEYS       96u
-/* A table of one entry stores its key this often: in its block, index, bounds and the manifest. */
+/* How many times the key of a table with one entry is stored: in the table's block, index and
+ * bounds, and in the manifest. */
 #define PART_KEYS       8u
 /* A delete is assumed to free at least this many bytes, however small average entries are. */
 #define ENTRY_LEAST     64u
 
 #define BALLAST_USUAL  (UINT64_C(256) << 10)
-#define BALLAST_MOST   (UINT64_C(64) << 20) /* some file systems allocate by writing */
-/* On a small disk, a store with fewer bytes of tables needs no extra ballast, because the log holds
- * its deletes. */
+/* capped, because some file systems can allocate space only by writing it. */
+#define BALLAST_MOST   (UINT64_C(64) << 20)
+/* On a small disk, a store whose tables are smaller than this needs no extra reserved space
+ * (ballast), because the deletes of its keys fit into the log. */
 #define BALLAST_TABLES (UINT64_C(128) << 10)
-/* If a quota can be detected only by writing, stores keep ballast as a precaution, unless they are
- * smaller than this. */
+/* If a disk quota can be detected only by writing, a store reserves space with filler files
+ * (ballast) as a precaution, unless the store is smaller than this. */
 #define BLIND_BYTES    (UINT64_C(1) << 20)
 
 static const kvi_backoff FAILURE_PAUSES = {.first_ns = PAUSE_MIN_NS, .max_ns = KVI_SECOND_NS};
@@ -47,7 +49,8 @@ static uint64_t unflushed_bytes(kvi_lsm *l)
     return bytes;
 }
 
-/** The sizes of a version's largest table and of its longest first or last key, in bytes. */
+/** The size of a version's largest table, and the length of the longest key that bounds any of its
+ *  tables, in bytes. */
 typedef struct extremes {
     uint64_t table, key;
 } extremes;
@@ -66,7 +69,7 @@ static extremes extremes_of(const kvi_version *v)
     return most;
 }
 
-/** Returns the bytes of the first and last keys of all tables. */
+/** Returns the total length of the first and the last key of every table. */
 static uint64_t bounds_bytes(const kvi_version *v)
 {
     uint64_t bytes = 0;
@@ -77,11 +80,12 @@ static uint64_t bounds_bytes(const kvi_version *v)
     return bytes;
 }
 
-/** Returns the size of the largest compaction to keep space for. `meanwhile` is the rest of the
- *  reserve. A usual compaction takes all of levels 0 and 1, or one table of a lower level with the
- *  tables under it. A table exceeds its target size by one entry at most. A compaction that would
- *  exceed the limit of the reserve is divided, down to a few tables (pick.h). The result also
- *  covers the running compaction, which may be larger if there was space for it. */
+/** Returns the size of the largest compaction to keep space for. `meanwhile` is the part of the
+ *  disk reserve for other work during the compaction. A usual compaction takes all of levels 0 and
+ *  1, or one table of a lower level with the tables under it. A table exceeds its target size by
+ *  one entry at most. A compaction that would exceed the limit of the reserve is divided, down to a
+ *  few tables (pick.h). The result also covers the running compaction, which may be larger if there
+ *  was space for it. */
 static uint64_t compaction_bytes(const kvi_lsm *l, const kvi_version *v, uint64_t meanwhile)
 {
     uint64_t upper = v->level[0].bytes + v->level[1].bytes;
@@ -97,8 +101,8 @@ static uint64_t compaction_bytes(const kvi_lsm *l, const kvi_version *v, uint64_
 
 uint64_t kvi_lsm_disk_space_least_reserve(const kvi_lsm *l)
 {
-    /* Space for the table of one memtable, and for the next two memtables. The budget already
-     * counts the present ones. */
+    /* A store in memory needs space to flush one memtable, and for the next two memtables. The
+     * memory budget already counts the existing memtables. */
     if (l->ephemeral)
         return 3 * (uint64_t)l->shape.memtable_bytes + WORK_BYTES;
     return KVI_MANIFEST_AHEAD + (l->log ? l->shape.segment_bytes : 0);
@@ -123,7 +127,7 @@ static uint64_t average_key(const kvi_version *v)
 }
 
 /** Returns the extra reserve for long keys on a small disk: each table repeats its first and last
- *  key, and so does the manifest (disk_space.h, 13). Returns 0 on other disks. */
+ *  key, and so does the manifest (disk_space.h, rule 13). Returns 0 on other disks. */
 static uint64_t description_bytes(const kvi_lsm *l, const kvi_version *v)
 {
     uint64_t key = average_key(v), tables = kvi_lsm_table_count(v);
@@ -161,7 +165,7 @@ static uint64_t reserve_bytes(kvi_lsm *l)
     return bytes;
 }
 
-/** Records the space left, for use in reports. */
+/** Records the remaining disk space, for use in reports. */
 static void note_left(kvi_lsm *l, uint64_t left)
 {
     kvi_lsm_disk_space *r = &l->disk_space;
@@ -192,7 +196,8 @@ uint64_t kvi_lsm_disk_space_table_bytes(const kvi_lsm *l)
     left = kvi_min_u64(kvi_lsm_disk_space_on_disk(l),
                        l->disk_space.limit -
                            kvi_min_u64(kvi_lsm_disk_space_files(l), l->disk_space.limit));
-    /* Uses half of what would fit, because the reserve grows by four times the largest table. */
+    /* Use half of the table size that would fit, because the disk reserve grows by four times the
+     * size of the largest table. */
     return kvi_max_u64((left - kvi_min_u64(reserve, left)) / KVI_LSM_PICK_SPLIT_TABLES / 2,
                        l->shape.table_bytes);
 }
@@ -204,9 +209,8 @@ uint64_t kvi_lsm_disk_space_for_compaction(kvi_lsm *l, const kvi_version *v)
     return left - kvi_min_u64(meanwhile_bytes(l, v), left / 2);
 }
 
-/** Returns whether compactions must wait because, on a small disk, a flush gets the space first
- *  (disk_space.h, 11). Compactions need not wait if the flush would not fit without a
- *  compaction. */
+/** Returns whether compactions must wait for a flush. On a small disk, a flush has priority for the
+ *  free space (disk_space.h, rule 11), unless the flush would fit only after a compaction. */
 static bool flush_goes_first(kvi_lsm *l)
 {
     bool waits;
@@ -223,13 +227,14 @@ bool kvi_lsm_disk_space_awaits_flush(kvi_lsm *l, const kvi_version *v)
 {
     const kvi_version *held = atomic_load(&l->disk_space.flush_version);
 
-    /* Does not use `low`, which may be outdated: nothing measures while no table is deleted. */
+    /* The flag disk_space.low may be outdated, because free space is not measured while no table is
+     * deleted. So check the free space itself. */
     return ((held && held != v) || flush_goes_first(l)) &&
            kvi_lsm_disk_space_left(l) < atomic_load(&l->disk_space.reserve);
 }
 
-/** Writes the byte at offset again, if the file has one. On a copy-on-write file system, that gives
- *  the file a block of its own there. */
+/** Writes the byte at offset again, if the file has one. On a copy-on-write file system, that
+ *  replaces a block that is shared with a copy by a private block. */
 static int unshare_block(kvi_os_file *file, uint64_t offset)
 {
     uint8_t byte;
@@ -244,7 +249,8 @@ int kvi_lsm_disk_space_claim_manifest(kvi_lsm *l)
 {
     const kvi_manifest *m = &l->manifest;
     const uint64_t offsets[] = {0, m->end,
-                                m->end + KVI_LSM_DISK_BLOCK}; /* the watermark, and the record */
+                                /* The blocks of the header's watermark, and of the next record. */
+                                m->end + KVI_LSM_DISK_BLOCK};
     int err = KV_OK;
 
     if (!l->disk_space.ballast || m->broken ||
@@ -264,7 +270,7 @@ static uint64_t full_ballast_bytes(const kvi_lsm *l, const kvi_version *v, uint6
 {
     uint64_t memory = (uint64_t)l->shape.segment_bytes + l->shape.memtable_bytes;
     uint64_t usual = 2 * memory + KVI_LSM_PICK_SPLIT_TABLES * (uint64_t)l->shape.table_bytes;
-    uint64_t most = atomic_load(&l->room.tight) /* long keys may need more */
+    uint64_t most = atomic_load(&l->room.tight) /* long keys may need more ballast than `usual` */
                         ? BALLAST_MOST
                         : kvi_min_u64(kvi_max_u64(usual, BALLAST_USUAL), BALLAST_MOST);
 
@@ -272,8 +278,9 @@ static uint64_t full_ballast_bytes(const kvi_lsm *l, const kvi_version *v, uint6
                        kvi_max_u64(most, KVI_LSM_PICK_SPLIT_TABLES * extremes_of(v).table));
 }
 
-/** Returns whether the store may be near a quota that it has not looked for, because the file
- *  system could allocate the trial space only by writing it (ballast.h, 6). */
+/** Returns whether the store may be near an undetected disk quota. The store skips the trial
+ *  allocation that detects a quota if the file system can allocate space only by writing it
+ *  (ballast.h, rule 6). */
 static bool is_blind(const kvi_lsm *l)
 {
     const kvi_lsm_disk_space *r = &l->disk_space;
@@ -282,17 +289,18 @@ static bool is_blind(const kvi_lsm *l)
            (!l->log || kvi_lsm_disk_space_files(l) >= atomic_load(&r->held) + BLIND_BYTES);
 }
 
-/** Returns the size of the ballast, whether the store is open or closed. A store that is nearly
- *  full keeps all the ballast that deletes need. On a small disk, the log is small and holds few
- *  deletes. So on such a disk, a store with some tables always keeps a part of that amount. */
+/** Returns the wanted size of the ballast (files that reserve disk space). The size is the same for
+ *  an open and a closed store. A store that is nearly full keeps all the ballast that deletes need.
+ *  On a small disk, the log is small and holds few deletes. So on such a disk, a store with some
+ *  tables always keeps a part of the ballast that deletes need. */
 static kvi_lsm_ballast_size ballast_size(kvi_lsm *l, uint64_t reserve)
 {
     kvi_version *v = kvi_lsm_version_current(l);
     uint64_t tables = kvi_version_bytes(v), bytes = 0;
     uint64_t left = kvi_min_u64(kvi_lsm_disk_space_for_ballast(l), UINT64_MAX / 2) +
                     atomic_load(&l->disk_space.held);
-    /* More tables need more files: with little space, tables cannot grow, and a table of deletes is
-     * split into parts for the tables under it. */
+    /* A store with more tables needs more ballast files. With little space, tables cannot grow, and
+     * a table of deletes is split into one part for each table under it. */
     uint64_t files = kvi_min_u64(KVI_LSM_BALLAST_LEAST_FILES + kvi_lsm_table_count(v) / 2,
                                  KVI_LSM_BALLAST_FILES);
 
@@ -307,7 +315,8 @@ static kvi_lsm_ballast_size ballast_size(kvi_lsm *l, uint64_t reserve)
     return (kvi_lsm_ballast_size){bytes, bytes > 0 ? (uint32_t)files : 0};
 }
 
-/** Resizes the ballast for this reserve, and to at least its minimum if `keeps_least` is set. */
+/** Resizes the ballast (files that hold disk space) to suit a reserve of `reserve` bytes. If
+ *  `keeps_least` is set, the ballast gets at least its minimum size. */
 static void resize_ballast(kvi_lsm *l, uint64_t reserve, bool keeps_least)
 {
     kvi_lsm_ballast_size size = ballast_size(l, reserve);
@@ -351,8 +360,9 @@ static void fit_sizes(kvi_lsm *l)
     kvi_lsm_sizes_fit(l, kvi_min_u64(room, l->disk_space.limit));
 }
 
-/** Finds out how much disk space the store can have, and adapts the sizes to it. The test for a
- *  quota allows for one more memtable, because a memtable can fill before the next measurement. */
+/** Finds out how much disk space the store can have, and adapts the sizes of memtables and files to
+ *  that space. The test for a disk quota asks for the space of one more memtable, because a
+ *  memtable can fill before the next measurement. */
 static void find_room(kvi_lsm *l)
 {
     const kvi_lsm_ballast *b = l->disk_space.ballast;
@@ -360,12 +370,14 @@ static void find_room(kvi_lsm *l)
     if (b && atomic_load(&b->written))
         kvi_lsm_ballast_probe(l, reserve_bytes(l) + l->shape.memtable_bytes);
     else if (b && l->room.followed && kvi_lsm_disk_space_reported(l) < kvi_lsm_sizes_ample_room(l))
-        kvi_lsm_ballast_find(l); /* the ballast counts as space of the store */
+        /* The filler files (ballast) count as space that the store can use. */
+        kvi_lsm_ballast_find(l);
     fit_sizes(l);
 }
 
-/** Resizes the ballast. If the disk refuses that, looks for a quota, and adapts the sizes and the
- *  ballast to it. Returns the reserve. */
+/** Resizes the ballast (files that hold the reserved disk space). If the disk refuses that, tests
+ *  for a disk quota, and adapts the engine's sizes and the ballast to the quota. Returns the
+ *  reserve in bytes. */
 static uint64_t hold_reserve(kvi_lsm *l)
 {
     const kvi_lsm_ballast *b = l->disk_space.ballast;
@@ -391,7 +403,8 @@ void kvi_lsm_disk_space_fit(kvi_lsm *l)
         atomic_store(&b->grown, true);
     }
     find_room(l);
-    if (b && is_blind(l)) /* no test for a quota is possible, so hold the reserve as ballast */
+    /* No test for a quota is possible, so allocate the reserved disk space in ballast files. */
+    if (b && is_blind(l))
         (void)hold_reserve(l);
 }
 
@@ -414,7 +427,8 @@ void kvi_lsm_disk_space_measure(kvi_lsm *l)
     reserve = hold_reserve(l);
     left = kvi_lsm_disk_space_left(l);
     low = left < reserve;
-    /* On a small disk, the disk counts as full only once a put is refused (disk_space.h, 10). */
+    /* On a small disk, the disk counts as full only once a put is refused (rule 10 in
+     * disk_space.h). */
     full =
         low && (!atomic_load(&l->room.tight) || atomic_load(&r->refused) || l->traits.refuses_puts);
     note_left(l, left);
@@ -427,8 +441,8 @@ void kvi_lsm_disk_space_measure(kvi_lsm *l)
     (void)kvi_lsm_disk_space_has_half_reserve(l);
     atomic_fetch_add(&r->measurements, 1);
     /* A compaction may free space by applying deletes. But a compaction is not requested after
-     * every measurement: a failed compaction deletes its tables, which causes another measurement,
-     * and so would loop. */
+     * every measurement: a failed compaction deletes its output tables, which causes another
+     * measurement, and that would loop. */
     if ((low && !was) || (kvi_lsm_disk_space_is_wanted(l) && has_stalled_writers(l)))
         kvi_lsm_task_request(&l->compact_task);
     if (full || !low)
@@ -441,7 +455,7 @@ void kvi_lsm_disk_space_start(kvi_lsm *l)
 {
     if (l->disk_space.ballast)
         atomic_store(&l->disk_space.ballast->started, true);
-    if (!l->log) /* without a log, the first write to a file is a whole memtable */
+    if (!l->log) /* without a log, the first disk write is the flush of a whole memtable */
         kvi_lsm_disk_space_fit(l);
     kvi_lsm_disk_space_measure(l);
 }
@@ -466,7 +480,9 @@ bool kvi_lsm_disk_space_watch_low(kvi_lsm *l)
 bool kvi_lsm_disk_space_is_low_now(kvi_lsm *l, uint64_t *left)
 {
     const kvi_lsm_disk_space *r = &l->disk_space;
-    bool hidden; /* work has failed although the disk shows space, as with a quota */
+    /* Background work has run out of space although the disk reports free space, as with a
+     * quota. */
+    bool hidden;
 
     kvi_os_mutex_lock(&l->write_lock);
     hidden = r->failures > 0 && !r->seen_full && kvi_lsm_disk_space_is_low(l);
@@ -523,8 +539,8 @@ bool kvi_lsm_disk_space_is_freed_by(const kvi_lsm *l, const kvi_lsm_write *w)
 
 /* --- failures and pauses ------------------------------------------------------------------ */
 
-/** Returns whether the disk has twice the reserve. The second half allows for the tables that the
- *  failed work has just deleted. */
+/** Returns whether the disk has free space of twice the reserve. The factor of two allows for the
+ *  space of the tables that the failed work has just deleted. */
 static bool has_reserve_on_disk(const kvi_lsm *l)
 {
     return kvi_lsm_disk_space_within_quota(l) / 2 >= atomic_load(&l->disk_space.reserve);
@@ -568,9 +584,11 @@ bool kvi_lsm_disk_space_was_checked(const kvi_lsm *l)
 {
     if (kvi_lsm_disk_space_in_backoff(l))
         return true;
-    if (atomic_load(&l->obsolete_files)) /* tables released since the check will free space */
+    /* Tables that became obsolete since the last check will free space. */
+    if (atomic_load(&l->obsolete_files))
         return false;
-    /* A closed iterator or a freed batch makes space in an in-memory store, without a write. */
+    /* In an in-memory store, closing an iterator or freeing a batch can make space without any
+     * write. So check the space again. */
     if (l->ephemeral && kvi_lsm_disk_space_left(l) >= atomic_load(&l->disk_space.reserve))
         return false;
     return kvi_os_mono_ns(l->env.clock) < l->disk_space.next_check_ns;
@@ -587,7 +605,8 @@ bool kvi_lsm_disk_space_begin_refusing(kvi_lsm *l)
     return atomic_load(&l->room.tight) && !atomic_exchange(&l->disk_space.refused, true);
 }
 
-/* Ends the pause after a refusal, because deletes can empty a small store within that pause. */
+/* After a put is refused for lack of space, further puts are refused for a while without a new
+ * check. A delete ends that period, because deletes can empty a small store within it. */
 void kvi_lsm_disk_space_note_delete(kvi_lsm *l)
 {
     KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));

@@ -20,8 +20,8 @@ static const char *ways_to_grow(const kvi_lsm *l)
     return atomic_load(&l->disk_space.quota) > 0 ? "raise the quota" : "free disk space";
 }
 
-/** Returns the advice to delete keys, or "" if even an empty store would not have `more` bytes
- *  beyond the reserve. */
+/** Returns the text that advises deleting keys. Returns "" if that cannot help: even an empty store
+ *  would not have `more` bytes free beyond the disk reserve. */
 static const char *ways_to_shrink(kvi_lsm *l, uint64_t left, uint64_t more)
 {
     const kvi_lsm_view *v = atomic_load(&l->view);
@@ -69,13 +69,15 @@ int kvi_lsm_disk_space_explain(kvi_lsm *l, const char *failure)
     uint64_t left = atomic_load(&l->disk_space.left);
 
     KVI_ASSERT(kvi_os_mutex_held(&l->write_lock));
-    /* The reserve seems to be there, so the work has met a limit that the disk does not report. */
+    /* The disk reports at least the reserve as free. So the failed background work has hit a limit
+     * that the disk does not report. */
     if (left >= atomic_load(&l->disk_space.reserve))
         return kvi_error_set(KV_ENOSPC, "%s", failure);
     if (strncmp(failure, KVI_LSM_DISK_FULL, strlen(KVI_LSM_DISK_FULL)) == 0)
-        failure = KVI_LSM_DISK_FULL; /* drops the byte counts of the failed step */
-    /* Advises deleting keys only in memory. On a disk, deletes need the background work that has
-     * just failed. */
+        /* Leaves out the byte counts from the background work's message. */
+        failure = KVI_LSM_DISK_FULL;
+    /* Advise deleting keys only for an in-memory store. On a disk, deletes need the background work
+     * that has just failed. */
     return refuse(l, failure, left, l->ephemeral ? ways_to_shrink(l, left, 0) : "");
 }
 

@@ -31,7 +31,7 @@ static void leave(level_cursor *lc)
     lc->table = NULL;
 }
 
-/* Switches to a file, unless it is the current one. */
+/* Moves the cursor to the table files[at], unless it is there already. */
 static int enter(level_cursor *lc, uint32_t at)
 {
     int err = KV_EMFILE;
@@ -155,7 +155,8 @@ static void op_rest(kvi_cursor *c)
     if (!lc->table)
         return;
     lc->table->ops->rest(lc->table);
-    /* After a seek past the last file, the table is still on an entry, but this cursor is not. */
+    /* After a seek past the last file, the table's cursor is still on an entry, but the level's
+     * cursor is not. */
     lc->c.weight = lc->table->weight;
     if (lc->c.valid)
         lend(lc);

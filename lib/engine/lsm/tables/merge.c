@@ -74,7 +74,7 @@ KVI_FLATTEN static void sort_sources(merge *m, bool forward)
     }
 }
 
-/* Returns whether the first source, which has moved, is still the first. */
+/* Returns whether c, the first source in `sorted`, still comes first after it has moved. */
 static bool stays_first(const merge *m, const kvi_cursor *c)
 {
     return c->valid && (m->live == 1 || comes_before(m, c, m->sorted[1]));
@@ -86,7 +86,8 @@ static void reorder(merge *m)
     kvi_cursor *c = m->sorted[0];
     uint32_t at = c->valid ? find_place(m, c, 2, m->live) : m->live;
 
-    /* Swaps, because compilers turn a shift of these few pointers into a call of memmove(). */
+    /* Swaps the pointers instead of shifting them, because compilers turn a shift into a call of
+     * memmove(), although there are only a few. */
     for (uint32_t i = 1; i < at; i++) {
         m->sorted[i - 1] = m->sorted[i];
         m->sorted[i] = c;
@@ -102,8 +103,8 @@ static inline void let_rest(kvi_cursor *c)
 }
 
 /* Called for each source that a seek has moved, before `sorted` is built. Among the sources that
- * hold a large block, only the one that comes first keeps its block in memory. *awake is that
- * source so far, or NULL. */
+ * hold a large block, only the one whose entry comes first in the merge keeps its block in memory.
+ * *awake is the first such source found so far, or NULL. */
 static void rest_unless_first(const merge *m, kvi_cursor *c, kvi_cursor **awake)
 {
     if (KVI_LIKELY(c->weight != KVI_CURSOR_HEAVY))
@@ -126,9 +127,9 @@ static void lend(merge *m, const kvi_cursor *first)
     m->c.cached = first->cached;
 }
 
-/* Loads the block of the first source again. If the block has become damaged, that source skips it,
- * and another source may become the first. The new first source may have released its block as
- * well. */
+/* Reloads the block that the merge's first source (the one with the next entry) has released to
+ * save memory. If the block has become damaged, that source skips it, and another source may become
+ * the first. The new first source may have released its block as well. */
 KVI_COLD static int wake_first(merge *m)
 {
     int err = KV_OK;
@@ -147,8 +148,8 @@ KVI_COLD static int wake_first(merge *m)
     return err;
 }
 
-/* Exposes the current entry of the first source, if there is one, as the merge's own. Every move
- * ends with this. */
+/* Exposes the current entry of the first source, if there is one, as the merge cursor's current
+ * entry. Every move ends by calling this. */
 static int settle(merge *m, int err)
 {
     if (!err && m->live > 0 && KVI_UNLIKELY(m->sorted[0]->weight == KVI_CURSOR_RESTING))
@@ -238,7 +239,8 @@ int kvi_lsm_seek_below(kvi_cursor *c, kvi_slice key, uint64_t tag)
     return err;
 }
 
-/* Changes the direction: moves every other source to the other side of the current entry. */
+/* Changes the direction: moves all sources except the current one to the other side of the current
+ * entry. */
 KVI_NOINLINE static int turn(merge *m, bool forward)
 {
     const kvi_cursor *first = m->sorted[0];
@@ -260,7 +262,8 @@ KVI_NOINLINE static int turn(merge *m, bool forward)
     return settle(m, err);
 }
 
-/* All calls are inlined, because a scan over several runs comes here for most entries. */
+/* All calls are inlined, because a scan over several sorted runs calls this function for most
+ * entries. */
 KVI_FLATTEN static int op_next(kvi_cursor *c)
 {
     merge *m = self(c);

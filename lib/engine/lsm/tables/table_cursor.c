@@ -4,15 +4,15 @@
 #include "engine/lsm/tables/table_descriptors.h"
 #include "system/base/error.h"
 
-/* A copy of one table cursor's operations, in which only `close` is replaced, to release the table
- * too. So moves cost nothing extra. */
+/* A copy of a table cursor's operations. Only `close` is replaced, by a function that also releases
+ * the table. The other operations are not wrapped, so moves cost nothing extra. */
 typedef struct pinning_ops {
     struct kvi_cursor_ops ops; /* must be first, because the cursor points to it */
     void (*close)(kvi_cursor *c);
     kvi_lsm_table *table; /* holds a reference */
     bool opens;           /* the cursor may open a table */
     const kvi_mem *mem;
-    struct pinning_ops *self; /* points to this struct without const, to change and free it */
+    struct pinning_ops *self; /* a non-const pointer to this struct, for changing and freeing it */
 } pinning_ops;
 
 static pinning_ops *pinning_of(const kvi_cursor *c)
@@ -47,9 +47,10 @@ int kvi_lsm_tables_pin(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **o
     return err;
 }
 
-/* Returns the file's table for a cursor. Threads that lack a descriptor must not wait for a table
- * that a cursor holds. If the table has just been evicted, either the evicting thread sees the
- * cursor, or this thread sees the eviction and marks the table as not to be waited for. */
+/* Returns the file's table for a cursor. A thread that needs a free file descriptor must not wait
+ * for this table to close, because the cursor keeps it open. If the table has just been evicted,
+ * either the evicting thread sees the cursor, or this thread sees the eviction and marks the table
+ * as not to be waited for. */
 static int hold_table(kvi_lsm_tables *t, kvi_version_file *f, bool opens, kvi_lsm_table **out)
 {
     int err = opens ? kvi_lsm_tables_pin(t, f, out) : kvi_lsm_tables_get(t, f, true, out);

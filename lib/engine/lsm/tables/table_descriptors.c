@@ -39,7 +39,8 @@ bool kvi_lsm_tables_await(kvi_lsm_tables *t)
     any = t->awaited > 0;
     seen = t->wakeups;
     kvi_os_mutex_unlock(&t->wait_lock);
-    /* Closes evicted tables. If readers delay that, the last of them wakes this thread. */
+    /* Closes evicted tables. If readers delay that, the last reader to leave the epoch wakes this
+     * thread. */
     (void)kvi_epoch_poll(t->epoch);
     kvi_os_mutex_lock(&t->wait_lock);
     while (any && t->wakeups == seen)

@@ -30,15 +30,15 @@
 uint32_t kvi_lsm_tables_open_limit(const kvi_lsm_tables *t);
 
 /** Sleeps until another thread may have finished opening or closing a table. Returns false at once
- *  if there is no such table. */
+ *  if no table is being opened or closed. */
 bool kvi_lsm_tables_await(kvi_lsm_tables *t);
 
 /** Records whether threads that lack a descriptor may wait for this table to be opened or closed.
- *  They never wait for one that a cursor holds. */
+ *  Such threads never wait for a table that a cursor holds. */
 void kvi_lsm_table_set_awaited(kvi_lsm_table *table, bool awaited);
 
-/** Wakes the threads that wait for a file descriptor, so that they poll the epoch, which closes
- *  evicted tables. */
+/** Wakes the threads that wait for a file descriptor, so that they run epoch-based reclamation,
+ *  which closes evicted tables. */
 void kvi_lsm_tables_wake(kvi_lsm_tables *t);
 
 #endif

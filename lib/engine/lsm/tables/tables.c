@@ -1,8 +1,8 @@
 /*
  * Open tables; see the header for the contract.
  *
- * The eviction list (the clock) holds one reference to each of its tables. An eviction releases
- * that reference through the epoch, because readers may have loaded the table.
+ * The eviction list (a CLOCK list) holds one reference to each of its tables. An eviction releases
+ * that reference by epoch-based reclamation, because readers may have loaded the table.
  * kvi_lsm_tables_forget() releases the reference at once, because no reader can be using the table
  * then.
  */
@@ -15,24 +15,26 @@
 #include "system/base/hash.h"
 
 /* Open tables take at most 1 / BUDGET_SHARE of the budget. Those with their whole index and filter
- * in memory take at most WHOLE_EIGHTHS eighths of the budget, which leaves some for the others.
- * These shares are large, because lookups are faster with the whole index and filter in memory, and
- * memory saves more reads in an index than in data blocks. */
+ * in memory take at most WHOLE_EIGHTHS eighths of the budget, which leaves some memory for the
+ * other tables. These shares are large, because lookups are faster with the whole index and filter
+ * in memory, and memory spent on an index saves more reads than memory spent on data blocks. */
 #define BUDGET_SHARE  2
 #define WHOLE_EIGHTHS 3
 
-/* If the upper levels together have at most 1 / STAYING_SHARE of the open tables, their tables are
- * never evicted, because lookups use them so often. */
+/* If the upper levels together have at most 1 / STAYING_SHARE of the open tables, the tables of
+ * these levels are never evicted, because lookups use them so often. */
 #define STAYING_SHARE 8u
 
 /* While this many evicted tables still wait for their readers, newly opened tables are not cached
  * (tables.h, 7). */
 #define CLOSING_MAX 4u
 
-/* After a lack of descriptors: time until twice as many tables may be open again. */
+/* A lack of file descriptors lowers the limit of open tables. After this time, the limit is doubled
+ * again. */
 #define RECOVER_NS (10 * KVI_SECOND_NS)
 
-/* How often a reader tries again although it has found nothing to close or to wait for. */
+/* How often a reader tries again after a lack of file descriptors, although it has found no table
+ * to close or to wait for. */
 #define IDLE_RETRIES 50u
 
 void kvi_lsm_tables_init(kvi_lsm_tables *t, const kvi_os_env *env, const kvi_sst_env *sst,
@@ -180,8 +182,9 @@ static bool is_within_limits(const kvi_lsm_tables *t)
     return t->open_count <= kvi_lsm_tables_open_limit(t) && t->memory <= t->memory_max;
 }
 
-/* Moves the clock hand to a pseudo-random place, derived from a file number. If readers use the
- * tables in turn, the oldest one is needed next, so evicting in order would make every use miss. */
+/* Moves the hand of the CLOCK eviction list to a pseudo-random place, derived from a file number.
+ * If readers use the tables in turn, the oldest one is needed next, so evicting in order would make
+ * every use miss. */
 static void move_hand(kvi_lsm_tables *t, uint64_t number)
 {
     kvi_list *first = t->clock.next;
@@ -192,8 +195,8 @@ static void move_hand(kvi_lsm_tables *t, uint64_t number)
     kvi_list_push_back(first, &t->clock);
 }
 
-/* Moves the clock hand past one table, and evicts that table unless it is `keep` or spared() is
- * true. */
+/* One step of CLOCK eviction: moves the hand past one table, and evicts that table unless it is
+ * `keep` or spared() is true. */
 static void check_next(kvi_lsm_tables *t, const kvi_lsm_table *keep, kvi_list *evicted)
 {
     kvi_lsm_table *table = KVI_LIST_FIRST(&t->clock, kvi_lsm_table, link);
@@ -219,16 +222,17 @@ static void evict(kvi_lsm_tables *t, const kvi_lsm_table *keep, kvi_list *evicte
         check_next(t, keep, evicted);
 }
 
-/* Returns the memory for tables with a whole index: whole_max, or less if the version's metadata
- * has lowered memory_max (charge.h). So tables switch to partitioned indexes before any has to be
- * evicted. */
+/* Returns the memory for tables with a whole index: whole_max, or less if the metadata of the
+ * version's tables has lowered memory_max (charge.h). So tables switch to partitioned indexes
+ * before any table has to be evicted. */
 static size_t whole_limit(const kvi_lsm_tables *t)
 {
     return kvi_min_size(t->whole_max, t->memory_max / 8 * WHOLE_EIGHTHS * BUDGET_SHARE);
 }
 
-/* Evicts tables with a whole index from the levels deeper than `upper`, until the open tables are
- * within whole_limit(). Leaves referenced tables, because closing them would free nothing. */
+/* Evicts tables that hold their whole index in memory, from the levels deeper than `upper`, until
+ * the memory of the open tables is within whole_limit(). Skips referenced tables, because closing
+ * them would free nothing. */
 static void evict_deeper(kvi_lsm_tables *t, uint32_t upper, kvi_list *evicted)
 {
     for (uint32_t i = KVI_LSM_LEVELS - 1; i > upper; i--) {
@@ -281,8 +285,8 @@ void kvi_lsm_tables_close_unused(kvi_lsm_tables *t)
     (void)kvi_epoch_poll(t->epoch);
 }
 
-/* Raises open_max some time after a lack of descriptors. The next thread that opens a table finds
- * out whether there are enough again. */
+/* Raises open_max again, some time after a lack of file descriptors has lowered it. The next open
+ * of a table then shows whether there are enough descriptors. */
 static void recover(kvi_lsm_tables *t)
 {
     uint64_t now;
@@ -297,7 +301,8 @@ static void recover(kvi_lsm_tables *t)
     t->changed_ns = now;
 }
 
-/* Closes about half of the tables, and keeps fewer open for a while. Returns whether it did. */
+/* Closes about half of the tables, and keeps fewer open for a while. Returns whether any table was
+ * closed. */
 static bool close_half(kvi_lsm_tables *t)
 {
     kvi_list evicted;
@@ -325,9 +330,9 @@ bool kvi_lsm_tables_close_one(kvi_lsm_tables *t, bool insists)
     return retire_all(t, &evicted);
 }
 
-/* Returns whether too many evicted tables still wait for their readers. First closes those that no
- * reader uses any more, because the store may have no thread that does so. The caller holds no lock
- * and is not within an epoch. */
+/* Returns whether too many evicted tables still wait for their readers. Before deciding, it closes
+ * the tables that no reader uses any more, because the store may have no thread that does so. The
+ * caller holds no lock and is not within an epoch. */
 static bool is_held_up(kvi_lsm_tables *t)
 {
     if (t->closing >= CLOSING_MAX)
@@ -335,9 +340,9 @@ static bool is_held_up(kvi_lsm_tables *t)
     return t->closing >= CLOSING_MAX;
 }
 
-/* Closes a table of the next other store of the pool that has more than `above` open tables.
- * Returns whether it did. If `lacks` is set, the caller needs that descriptor, so this function
- * waits until the table is closed. */
+/* Finds the next store in the shared descriptor pool, other than this one, with more than `above`
+ * open tables, and closes one of those tables. Returns whether it did. If `lacks` is set, the
+ * caller needs that descriptor, so this function waits until the table is closed. */
 static bool close_elsewhere(kvi_lsm_tables *t, uint32_t above, bool lacks)
 {
     kvi_os_descriptor_pool *pool = t->pool;
@@ -367,9 +372,9 @@ static bool close_elsewhere(kvi_lsm_tables *t, uint32_t above, bool lacks)
     return closed;
 }
 
-/* If the pool is at its limit of open tables, tries to close a table of another store
- * (table_descriptors.h, 2). Called before a table is opened. The caller holds no lock and is not
- * within an epoch. */
+/* If the descriptor pool that all stores share is at its limit of open tables, tries to close a
+ * table of another store (table_descriptors.h, 2). Called before a table is opened. The caller
+ * holds no lock and is not within an epoch. */
 static void make_space(kvi_lsm_tables *t)
 {
     const kvi_os_descriptor_pool *pool = t->pool;
@@ -404,8 +409,8 @@ int kvi_lsm_tables_open_file(const kvi_lsm_tables *t, const kvi_version_file *f,
 }
 
 /* Returns the memory that the table of f may take for its whole index and filter. Returns 0 if f is
- * in a large level and no more tables may be open. Such a table will soon be closed again, so
- * opening it should read as little as possible. */
+ * in a large level and the limit of open tables is reached. Such a table will soon be closed again,
+ * so opening it should read as little as possible. */
 static size_t space_for_whole(kvi_lsm_tables *t, const kvi_version_file *f)
 {
     size_t taken, limit;
@@ -452,7 +457,7 @@ static int open_table(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **ou
     if (err)
         goto fail;
     atomic_init(&table->refs, 1);
-    atomic_init(&table->used, false); /* tables that are used once are evicted first */
+    atomic_init(&table->used, false); /* so a table that is used only once is evicted first */
     table->file = f;
     kvi_list_init(&table->link);
     *out = table;
@@ -471,7 +476,8 @@ fail:
     return err;
 }
 
-/* Opens the table without the lock. If another thread was faster, its table is used. */
+/* Opens the table without the lock. If another thread has opened the same table meanwhile, uses
+ * that thread's table object. */
 static int open_and_add(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **out)
 {
     kvi_lsm_table *mine = NULL, *table;
@@ -486,7 +492,7 @@ static int open_and_add(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **
     if (table) {
         kvi_lsm_table_ref(table); /* the caller's reference */
     } else if (t->closing >= CLOSING_MAX) {
-        table = mine; /* the caller gets the only reference */
+        table = mine; /* the table is not cached, so the caller gets the only reference */
     } else {
         table = mine;
         kvi_lsm_table_ref(table);
@@ -530,9 +536,9 @@ static bool may_open_more(kvi_lsm_tables *t)
     return may;
 }
 
-/* Works in three passes, each of which waits for the data that the previous pass has prefetched.
- * Files are closed in between, because descriptors may be scarce, and a prefetch continues after
- * its file is closed. */
+/* Opens the tables in three passes, each of which waits for the data that the previous pass has
+ * prefetched. Files are closed in between, because descriptors may be scarce, and a prefetch
+ * continues after its file is closed. */
 void kvi_lsm_tables_open_ahead(kvi_lsm_tables *t, kvi_version_file *const *files, size_t count)
 {
     kvi_lsm_table *unused;

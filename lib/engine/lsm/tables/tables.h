@@ -34,37 +34,42 @@
 typedef struct kvi_lsm_table {
     kvi_retired retired;
     _Atomic uint32_t refs;
-    _Atomic uint32_t cursors; /* references of cursors, which may last for any time */
+    /* Number of references held by cursors, which may keep them indefinitely. */
+    _Atomic uint32_t cursors;
     /* Threads that lack a file descriptor may wait for this table to be opened or closed
      * (table_descriptors.h, 4). wait_lock protects this flag. */
     bool awaited;
-    _Atomic bool used; /* used since the clock hand last passed */
+    _Atomic bool used; /* used since the hand of the CLOCK eviction last passed this table */
     kvi_sst_table *table;
-    kvi_version_file *file; /* holds no reference: a file closes its table before it is freed */
-    kvi_list link;          /* in the clock (the eviction list) */
-    kvi_list whole_link;    /* in kvi_lsm_open_level.whole, if its index could be partitioned */
+    /* Holds no reference: the table is closed before its kvi_version_file is freed. */
+    kvi_version_file *file;
+    kvi_list link; /* in the clock (the eviction list) */
+    /* In kvi_lsm_open_level.whole, if the table's index could be loaded in pieces instead. */
+    kvi_list whole_link;
     struct kvi_lsm_tables *owner;
 } kvi_lsm_table;
 
 /** The open tables of one level. */
 typedef struct kvi_lsm_open_level {
     uint32_t count;
-    kvi_list whole; /* tables with their whole index in memory, which could do with pieces of it */
+    /* Tables with their whole index in memory, although they could read it in pieces instead. */
+    kvi_list whole;
     size_t whole_memory; /* memory of the tables in `whole` */
 } kvi_lsm_open_level;
 
 typedef struct kvi_lsm_tables {
     const kvi_os_env *env;
     const kvi_sst_env *sst;
-    kvi_os_dir *dir;   /* borrowed */
-    kvi_epoch *epoch;  /* borrowed */
-    kvi_os_mutex lock; /* rank TABLES; protects the clock; never held during I/O */
+    kvi_os_dir *dir;  /* borrowed */
+    kvi_epoch *epoch; /* borrowed */
+    /* Lock rank TABLES; protects the eviction list `clock`; never held during I/O. */
+    kvi_os_mutex lock;
     kvi_list clock;
-    _Atomic uint32_t open_count; /* other stores read it without the lock */
+    _Atomic uint32_t open_count; /* number of open tables; other stores read it without the lock */
     _Atomic uint32_t closing;    /* evicted tables that readers may still use; written under lock */
     uint32_t open_max;
     uint32_t open_max_before;  /* open_max before file descriptors ran out; 0: they never did */
-    uint64_t changed_ns;       /* when open_max last changed after a lack of descriptors */
+    uint64_t changed_ns;       /* when open_max last changed because descriptors had run out */
     size_t memory, memory_max; /* bytes of open tables' indexes and filters, and their limit */
     size_t whole_max;
     kvi_lsm_open_level level[KVI_LSM_LEVELS];
@@ -72,53 +77,57 @@ typedef struct kvi_lsm_tables {
     /* The state for the shared limit of descriptors (table_descriptors.h): */
     _Atomic(kvi_os_descriptor_pool *) pool; /* written under `lock`; NULL: no shared limit */
     kvi_list pool_link;                     /* under the pool's lock */
-    uint32_t visitors; /* threads of other stores closing a table here; under the pool's lock */
+    /* Number of threads of other stores that are closing a table of this store; under the pool's
+     * lock. */
+    uint32_t visitors;
     kvi_os_mutex wait_lock; /* rank LEAF; protects the rest */
     kvi_os_cond woken;
     uint32_t awaited, wakeups;
 } kvi_lsm_tables;
 
 /** How far a lookup has got in the tables of a version, so that it can be resumed after KVI_AGAIN.
- *  For a lookup with a kvi_lsm_progress, kvi_lsm_get.memory_only means only that the lookup opens
- *  no table. */
+ *  If a lookup uses this struct, kvi_lsm_get.memory_only means only that the lookup opens no
+ *  table. */
 typedef struct kvi_lsm_progress {
     uint32_t passed;        /* number of tables that the lookup has searched */
-    enum kvi_sst_wait wait; /* what the search of the next table waits for */
+    enum kvi_sst_wait wait; /* which disk reads the search of the next table may wait for */
 } kvi_lsm_progress;
 
 void kvi_lsm_tables_init(kvi_lsm_tables *t, const kvi_os_env *env, const kvi_sst_env *sst,
                          kvi_os_dir *dir, kvi_epoch *epoch);
 /** Handles a lack of file descriptors. If tables are being opened or closed, sleeps until one of
  *  these operations has ended. Otherwise closes unused tables of this store or another. Returns
- *  whether to try again. The caller holds no lock, is not within an epoch, and references tables
- *  only by cursors. */
+ *  whether to try again. The caller holds no lock, is not within an epoch, and holds no references
+ *  to tables except through cursors. */
 bool kvi_lsm_tables_free_descriptors(kvi_lsm_tables *t);
 /** Like kvi_lsm_tables_free_descriptors(), for a reader. Returns true even if nothing is left to
  *  close, because other threads may have closed tables just after the reader's failed attempt.
- *  *idle counts these retries, and begins at 0. */
+ *  *idle counts the retries for which nothing was closed, and must start at 0. */
 bool kvi_lsm_tables_may_retry(kvi_lsm_tables *t, unsigned *idle);
 
 /** Closes one table, and returns whether it did. Unless `insists` is set, tries only the next table
- *  of the eviction list. The caller holds no lock and is not within an epoch. */
+ *  of the eviction list. The caller holds no lock and is not within a memory reclamation epoch. */
 bool kvi_lsm_tables_close_one(kvi_lsm_tables *t, bool insists);
 
-/** Closes the tables without a reference, to free their memory. The caller holds no lock and is not
- *  within an epoch. */
+/** Closes the open tables that no reader references, to free their memory. The caller holds no lock
+ *  and is not within an epoch. */
 void kvi_lsm_tables_close_unused(kvi_lsm_tables *t);
 
-/** Requires that all tables are closed. */
+/** Destroys the table cache. All tables must be closed. */
 void kvi_lsm_tables_deinit(kvi_lsm_tables *t);
 
-/** Notes that the file, which may be open, was added or moved to this level. */
+/** Records that the table file f was added to this level, or moved there. The table may already be
+ *  open. */
 void kvi_lsm_tables_set_level(kvi_lsm_tables *t, kvi_version_file *f, uint32_t level);
 
-/** Returns the file's open table, or NULL. The caller uses it only within its current epoch. */
+/** Returns the file's open table, or NULL. The table stays valid only until the caller leaves its
+ *  epoch section. */
 static inline kvi_lsm_table *kvi_lsm_tables_peek(kvi_version_file *f)
 {
     kvi_lsm_table *table = atomic_load(&f->table);
 
-    /* Tests the flag first, so that readers write this cache line once per pass of the clock hand,
-     * not with every get. */
+    /* Tests the flag first, so that readers write this cache line only once per sweep of the CLOCK
+     * eviction, not with every get. */
     if (table && KVI_UNLIKELY(!atomic_load_explicit(&table->used, memory_order_relaxed)))
         atomic_store_explicit(&table->used, true, memory_order_relaxed);
     return table;
@@ -130,8 +139,8 @@ int kvi_lsm_tables_get(kvi_lsm_tables *t, kvi_version_file *f, bool memory_only,
                        kvi_lsm_table **out) KVI_NODISCARD;
 
 /** Prefetches the indexes and filters of closed tables, with reads that overlap, and opens the
- *  tables that can stay open. Does nothing if files cannot prefetch. Leaves errors to the reader
- *  that needs the table. The caller is not within an epoch. */
+ *  tables that can stay open. Does nothing if the file system cannot prefetch. Leaves errors to the
+ *  reader that needs the table. The caller is not within an epoch. */
 void kvi_lsm_tables_open_ahead(kvi_lsm_tables *t, kvi_version_file *const *files, size_t count);
 
 /** Opens the file itself, for reading it without the table cache. The caller closes it. Returns
@@ -144,7 +153,7 @@ static inline bool kvi_lsm_file_may_hold(const kvi_version_file *f, kvi_slice ke
     return kvi_slice_cmp(f->smallest, key) <= 0 && kvi_slice_cmp(key, f->largest) <= 0;
 }
 
-/** Returns the table's description from the manifest. The file owns its keys. */
+/** Returns the table's description from the manifest. The keys in the result point into f. */
 static inline kvi_sst_built kvi_lsm_file_recorded(const kvi_version_file *f)
 {
     return (kvi_sst_built){
@@ -164,8 +173,8 @@ int kvi_lsm_tables_pin(kvi_lsm_tables *t, kvi_version_file *f, kvi_lsm_table **o
 void kvi_lsm_table_ref(kvi_lsm_table *t);
 void kvi_lsm_table_unref(kvi_lsm_table *t);
 
-/** Makes the next reader open the file again. Used after a file was found to be intact, because its
- *  table may have been opened while the file could not be read. */
+/** Makes the next reader open the file again. Used after a suspect file has proved intact. Its open
+ *  table may date from a time when the file could not be read. */
 void kvi_lsm_tables_reopen(kvi_lsm_tables *t, kvi_version_file *f);
 
 /** Closes the table of a file that is about to be freed: no reader uses it. */
@@ -175,8 +184,8 @@ void kvi_lsm_tables_forget(kvi_lsm_tables *t, kvi_version_file *f);
 int kvi_lsm_tables_cursor(kvi_lsm_tables *t, kvi_version_file *f, enum kvi_sst_scan how,
                           kvi_cursor **out) KVI_NODISCARD;
 
-/** Switches a cursor of kvi_lsm_tables_cursor() to another file, where it is not positioned. After
- *  a failure, it can only be closed or switched again. */
+/** Switches a cursor of kvi_lsm_tables_cursor() to another file. The cursor then has no position.
+ *  After a failure, the cursor can only be closed or switched again. */
 int kvi_lsm_tables_cursor_switch(kvi_lsm_tables *t, kvi_cursor *c, kvi_version_file *f)
     KVI_NODISCARD;
 

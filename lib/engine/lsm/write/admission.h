@@ -22,9 +22,9 @@
 
 #include "engine/lsm/policy/table_size.h"
 
-/** The space that a write needs, computed before it is reserved. */
+/** The space that a write needs, computed before that space is reserved. */
 typedef struct kvi_lsm_write_size {
-    size_t memtable;  /* upper limit of the bytes in the memtable */
+    size_t memtable;  /* most bytes that the write can take in the memtable */
     size_t payload;   /* bytes of the log record's payload */
     size_t record;    /* bytes of the log record with header and padding; 0: no log */
     uint32_t deletes; /* deleted keys and ranges */
@@ -38,8 +38,8 @@ typedef struct kvi_lsm_write_size {
 int kvi_lsm_admit_write(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size *size) KVI_NODISCARD;
 
 /** Returns the number of tables in level 0 that stalls writers. The number is small while disk
- *  space is low, because deletes free space only by compaction. It is 1 if the long keys of the
- *  tables in level 0 take too much memory (table_size.h). */
+ *  space is low, because deletes free space only by compaction. It is 1 if the tables in level 0
+ *  have such long keys that their metadata takes too much memory (table_size.h). */
 static inline uint32_t kvi_lsm_level0_stall(const kvi_version *v, const kvi_lsm_sizes *shape,
                                             bool low_space)
 {

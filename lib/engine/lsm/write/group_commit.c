@@ -74,7 +74,7 @@ static group take_group(kvi_lsm *l, kvi_lsm_write *first)
 
 /* --- records ------------------------------------------------------------------------------ */
 
-/** Writes the payload of w, except for the trailer of an encrypted one. */
+/** Writes the payload of w, except for the trailer of an encrypted payload. */
 static KVI_ALWAYS_INLINE void encode_ops(const kvi_lsm_write *w, uint8_t *record,
                                          size_t trailer_len)
 {
@@ -103,7 +103,8 @@ static void drop_buffer(kvi_lsm *l)
     l->log_buffer_len = 0;
 }
 
-/** Returns the leader's buffer, with at least len bytes, or NULL if there is no memory. */
+/** Returns the group commit leader's write buffer, with at least len bytes, or NULL if there is no
+ *  memory. */
 static uint8_t *buffer(kvi_lsm *l, size_t len)
 {
     size_t cap = (size_t)kvi_align_up(len, KVI_JOURNAL_HEADER_LEN);
@@ -152,7 +153,7 @@ static KVI_NOINLINE int encode_encrypted(const kvi_lsm_write *first, const kvi_l
     }
 }
 
-/** Returns whether err only refuses this write to the log, and does not break the engine. */
+/** Returns whether err from writing the log fails only this write, and leaves the engine usable. */
 static bool is_refusal(int err)
 {
     return err == KV_ENOSPC || err == KV_ENOMEM;
@@ -235,21 +236,23 @@ static void take_back(kvi_lsm *l, kvi_lsm_write *first, kvi_list *failed)
     for (uint32_t i = 0; i < l->imm_count; i++) {
         if (l->imm_last_seq[i] <= last)
             continue;
-        l->imm_last_seq[i] = last; /* writes that reuse these sequences go to a later memtable */
+        /* The sequences above `last` are reused by writes to a later memtable. */
+        l->imm_last_seq[i] = last;
         l->imm_log_end[i] = kvi_lsm_log_end(l);
     }
     if (l->imm_count > 0 && l->imm_last_seq[l->imm_count - 1] <= atomic_load(&l->published))
         kvi_lsm_task_request(&l->flush_task);
 }
 
-/** Returns whether w, which failed with err, gets a second attempt: it frees disk space, and the
- *  disk was full. */
+/** Returns whether w, which failed with err, gets a second attempt. It does if the disk was full
+ *  and w frees disk space. */
 static bool is_retried(const kvi_lsm_write *w, int err)
 {
     return err == KV_ENOSPC && w->frees && !w->retried;
 }
 
-/** Returns whether any write on the list is retried. Requires `write_lock`. */
+/** Returns whether any write on the list is to be retried after the error err. Requires
+ *  `write_lock`. */
 static bool any_retried(const kvi_list *failed, int err)
 {
     KVI_LIST_EACH(n, failed)
@@ -265,7 +268,8 @@ static int notify_failed(kvi_list *failed, uint64_t doubted_seq, const kvi_lsm_w
     int mine = KVI_PENDING;
 
     while (!kvi_list_empty(failed)) {
-        kvi_lsm_write *w = write_of(failed->prev); /* oldest first */
+        /* Take the oldest write, which is last in the list. */
+        kvi_lsm_write *w = write_of(failed->prev);
         int result = w->last_seq <= doubted_seq ? KV_EIO : is_retried(w, err) ? KVI_AGAIN : err;
 
         kvi_list_remove(&w->order);
@@ -279,14 +283,14 @@ static int notify_failed(kvi_list *failed, uint64_t doubted_seq, const kvi_lsm_w
 }
 
 /** Fails `lost` and all writes after it with err and this thread's error detail, because the log
- *  did not take them. Ends this thread's lead. Returns the result of own, as notify_failed()
- *  does. */
+ *  did not take them. This thread stops being the group commit's leader. Returns the result of this
+ *  thread's write `own`, as notify_failed() does. */
 static int fail(kvi_lsm *l, kvi_lsm_write *lost, uint64_t doubted_seq, kvi_lsm_write *own, int err)
 {
     kvi_list failed, woken;
 
     if (!is_refusal(err) || kvi_lsm_is_broken(l)) {
-        err = KV_EIO; /* the record may be in the log, which other codes would deny */
+        err = KV_EIO; /* the record may be in the log; any other code would mean that it is not */
         if (!kvi_lsm_is_broken(l))
             kvi_lsm_break(l, err);
     } else if (err == KV_ENOSPC && kvi_lsm_disk_space_work_failed(l, err)) {
@@ -311,8 +315,8 @@ void kvi_lsm_write_spin(kvi_lsm *l, const kvi_lsm_write *w)
 {
     uint32_t iteration = 0;
 
-    /* A synced write does not spin. Nor does one that was told to lead, because it would wait for
-     * itself. */
+    /* A write that needs a sync does not spin. Nor does the next leader of the group commit,
+     * because it would wait for itself. */
     if (w->synced || w->state == KVI_LSM_WRITE_NEXT_LEADER)
         return;
     while (atomic_load_explicit(&l->logging, memory_order_relaxed) &&
@@ -320,8 +324,8 @@ void kvi_lsm_write_spin(kvi_lsm *l, const kvi_lsm_write *w)
         ;
 }
 
-/** Returns the write that this thread logs next if it continues to lead. Returns NULL if no write
- *  is queued, or after telling the next writer's thread to lead. */
+/** Returns the write that this thread logs next if it remains the leader of group commit. Returns
+ *  NULL if no write is queued, or after telling the next writer's thread to become the leader. */
 static kvi_lsm_write *pass_on(kvi_lsm *l, const group *g, unsigned groups)
 {
     kvi_lsm_write *next = NULL;
@@ -343,16 +347,16 @@ static kvi_lsm_write *pass_on(kvi_lsm *l, const group *g, unsigned groups)
     return mine ? next : NULL;
 }
 
-/** After a synced group, the leader wakes that group's writers before it hands over, so that their
- *  next writes can join the next sync. */
+/** After syncing a group of writes, the leader wakes that group's writers before it passes the lead
+ *  to another thread, so that their next writes can join the next sync. */
 int kvi_lsm_group_commit(kvi_lsm *l, kvi_lsm_write *own)
 {
     kvi_lsm_write *next = own;
     int result = KVI_PENDING;
 
     /* Prefetches the memtable's cache lines for the insertion, so that they arrive during the
-     * system call for the log. A merged write is skipped: it has many keys, so prefetching for the
-     * first one hardly matters. */
+     * system call for the log. A write that combines several writes is skipped: it has many keys,
+     * so prefetching for the first one hardly matters. */
     if (!own->merged)
         kvi_memtable_prefetch(own->memtable, own->ops[0].key, own->ops[0].value.len);
     for (unsigned groups = 1; next; groups++) {

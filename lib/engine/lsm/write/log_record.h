@@ -1,6 +1,6 @@
 /*
  * The payload of a log record: ops in sequence order (format: journal/journal_format.h). The write
- * path encodes it, recovery decodes it. Pure.
+ * path encodes it, recovery decodes it. No side effects.
  */
 #ifndef KVI_LSM_LOG_RECORD_H
 #define KVI_LSM_LOG_RECORD_H
@@ -9,10 +9,11 @@
 #include "system/base/bytes.h"
 #include "system/base/check.h"
 
-/* Bytes before the first op. */
+/* Length of the header of a log record's payload, which precedes the first op. */
 #define KVI_LSM_LOG_PAYLOAD_HEADER 8u
 
-/** Writes the part before the ops. Returns where the first op goes. */
+/** Writes the header of a log record's payload, which precedes the ops. Returns where the first op
+ *  goes. */
 static inline uint8_t *kvi_lsm_log_payload_begin(uint8_t *p, uint64_t first_seq)
 {
     kvi_put_u64(p, first_seq);

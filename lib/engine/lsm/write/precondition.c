@@ -8,8 +8,8 @@
  * all writes up to that sequence are readable. The write succeeds if the slot is unchanged when the
  * write is reserved. Keys that share a slot only cause retries.
  *
- * 1. The slots are allocated by the first conditional write. Until then, they cost each write one
- *    memory load.
+ * 1. The slots are allocated by the first conditional write. Until then, each write pays only one
+ *    memory load, to see that they do not exist.
  * 2. A deleted range writes to every key in it, and so changes all slots.
  * 3. If a full disk fails writes, their sequence numbers are released. Slots that hold a released
  *    number are lowered to the newest remaining one. At worst a writer retries needlessly.
@@ -66,8 +66,8 @@ int kvi_lsm_precondition_take(kvi_lsm *l, kvi_slice key, kvi_lsm_precondition *o
     out->expires_ms = 0;
     out->seen = atomic_load(&g->last[slot]);
     if (out->seen > atomic_load(&l->published)) {
-        /* A write that has broken the log is never published, so the caller must not wait for
-         * it. */
+        /* A write whose log append has failed fatally is never published, so the caller must not
+         * wait for it. */
         int r = kvi_lsm_check_broken(l);
 
         return r < 0 ? r : KVI_AGAIN;
@@ -97,11 +97,11 @@ void kvi_lsm_precondition_note(kvi_lsm *l, const kvi_lsm_write *w)
         return;
     for (uint32_t i = 0; i < w->count; i++) {
         if (KVI_UNLIKELY(w->ops[i].kind == KVI_KIND_DELETE_RANGE)) {
-            /* No fence for each slot: if a writer takes its precondition from an old value, the
-             * check under `write_lock` fails. */
+            /* These stores need no full memory fence. If a writer bases its precondition on a stale
+             * value of a slot, its later check under `write_lock` fails. */
             for (uint32_t slot = 0; slot < PRECONDITION_SLOTS; slot++)
                 atomic_store_explicit(&g->last[slot], w->last_seq, memory_order_release);
-            return; /* all slots are changed */
+            return; /* every slot is updated, so the other ops do not matter */
         }
         atomic_store(&g->last[slot_of(l, w->ops[i].key)], w->last_seq);
     }

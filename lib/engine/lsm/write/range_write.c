@@ -1,5 +1,6 @@
 /*
- * Inserts range tombstones into the memtable, when the write that brings them is reserved.
+ * Inserts range tombstones into the memtable, at the time when their write reserves its sequence
+ * numbers and space.
  *
  * 1. A tombstone is in the set of its memtable before its write is published. So a reader that
  *    loads the view, then the published sequence, then the sets has every tombstone that it must

@@ -10,7 +10,7 @@
  */
 #include "engine/lsm/write/write_impl.h"
 
-/** Removes the ranges that are on disk. */
+/** Removes the ranges of sequence numbers that are synced. */
 static void drop_synced(kvi_lsm_unsynced_writes *u, uint64_t synced)
 {
     uint32_t gone = 0;

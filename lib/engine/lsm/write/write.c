@@ -110,8 +110,8 @@ static int reserve(kvi_lsm *l, kvi_lsm_write *w, const kvi_lsm_write_size *size)
     kvi_lsm_precondition_note(l, w);
     kvi_lsm_deleted_runs_note(l, w);
     w->stalled = 0;
-    /* If another thread is writing the log, the write is queued. The write belongs to that thread
-     * as soon as `write_lock` is released. */
+    /* If another thread is writing the log, the write is queued. That thread takes ownership of the
+     * write as soon as `write_lock` is released. */
     w->waiting = w->segment && atomic_load_explicit(&l->logging, memory_order_relaxed);
     w->state = w->waiting ? KVI_LSM_WRITE_QUEUED : KVI_LSM_WRITE_IN_GROUP;
     if (w->segment)

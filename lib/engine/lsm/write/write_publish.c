@@ -31,7 +31,8 @@ static bool insert(kvi_lsm *l, kvi_lsm_write *w)
     return ranged;
 }
 
-/** Publishes w, which is complete and the oldest in the queue. Requires `write_lock`. */
+/** Makes the write w visible to readers. w must be complete, and the oldest in the queue. Requires
+ *  `write_lock`. */
 static void publish_one(kvi_lsm *l, kvi_lsm_write *w)
 {
     KVI_ASSERT(w->state == KVI_LSM_WRITE_DONE &&
