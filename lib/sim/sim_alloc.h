@@ -22,17 +22,18 @@ typedef struct kvi_sim_alloc {
     const kvi_mem *mem;
     _Atomic size_t calls;
     _Atomic size_t failed;
-    _Atomic size_t blocks, bytes; /* outstanding */
+    _Atomic size_t blocks, bytes; /* allocated and not yet freed */
     _Atomic size_t peak;          /* highest `bytes`; exact with one thread. A test may reset it */
     /* Failure settings. */
     size_t fail_at; /* number of the call that fails; KVI_SIM_ALLOC_NEVER: none */
     bool fail_from_then_on;
-    bool one_thread; /* no two threads call at a time, so the counters need no locked instruction */
+    /* No two threads call at a time, so the counters need no atomic instructions. */
+    bool one_thread;
 } kvi_sim_alloc;
 
 #define KVI_SIM_ALLOC_NEVER SIZE_MAX
 
-/** mem is borrowed. a must not move while host is in use. */
+/** mem is borrowed. a must not move while a->host is in use. */
 void kvi_sim_alloc_init(kvi_sim_alloc *a, const kvi_mem *mem);
 
 /** Restarts the count of calls at 0, and sets which call fails. */

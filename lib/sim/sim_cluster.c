@@ -319,7 +319,8 @@ int kvi_sim_open_sized(kv_sim *sim, unsigned machine, const kv_options *options,
     o.transport = NULL;
     o.allocator = NULL;
     if (o.listen || (o.flags & KV_CLIENT)) {
-        m->endpoint->reports = o.start == KV_CREATE && o.seed_count > 0; /* only joining nodes */
+        /* Only a node that joins a cluster gets reports of failed sends. */
+        m->endpoint->reports = o.start == KV_CREATE && o.seed_count > 0;
         kvi_sim_net_transport(m->endpoint, &transport);
         o.listen = o.listen ? m->endpoint->address : NULL;
         o.transport = &transport;
@@ -367,8 +368,8 @@ int kv_sim_crash(kv_sim *sim, unsigned machine, int how)
     kvi_sim_machine_pause_disk(m, false);
     if (m->db) {
         m->stepping = true;
-        /* The close is expected to fail, because the disk is off. Only KV_EBUSY, which means open
-         * handles, and KV_EDEADLK are mistakes of the application. */
+        /* The close is expected to fail, because the disk is off. Only two errors are the
+         * application's fault: KV_EBUSY (handles are still open) and KV_EDEADLK. */
         err = kv_close(m->db);
         m->stepping = false;
         if (err == KV_EBUSY || err == KV_EDEADLK)
@@ -389,7 +390,7 @@ int kv_sim_crash(kv_sim *sim, unsigned machine, int how)
     return KV_OK;
 }
 
-/** The machine takes over the disk. It has no open store. */
+/** Gives the machine a new disk, which it then owns. The machine must have no open store. */
 static void replace_disk(kvi_sim_machine *m, kvi_sim_fs *disk)
 {
     kvi_sim_machine_check_released(m);

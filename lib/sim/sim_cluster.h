@@ -35,20 +35,23 @@ typedef struct kvi_sim_machine {
     kv_sim *sim;
     unsigned index;
     kvi_sim_env env;
-    kvi_os_clock clock; /* the clock of env.os: the simulation's time, skewed */
+    kvi_os_clock clock; /* the clock of env.os: the simulation's time, with this machine's skew */
     uint64_t clock_base_ns, world_base_ns;
     int64_t drift_ppm;
     int64_t wall_offset_ms;
     kvi_sim_endpoint *endpoint;
     kvi_sim_event step, job, timer;
     kvi_sim_disk_speed disk_speed;
-    uint64_t disk_free_ns; /* the simulation's time at which all bytes so far are transferred */
-    uint64_t inspections;  /* uses of the disk by a test that reads the store within a step */
-    bool latency_paid; /* the last job has waited for the disk's latency, but not used the disk */
+    uint64_t disk_free_ns; /* the simulated time at which the disk finishes all I/O issued so far */
+    /* Number of disk accesses that a test has made to inspect the store during a step. */
+    uint64_t inspections;
+    /* The last job was delayed by the disk's latency, but then did not use the disk. */
+    bool latency_paid;
     kv *db;
     bool paused, stepping, lived;
-    bool disk_paused;       /* jobs wait */
-    bool step_due, job_due; /* the event fired while the machine was paused or being stepped */
+    bool disk_paused; /* the executor's jobs do not run */
+    /* The step event, or the job event, fired while the machine was paused or being stepped. */
+    bool step_due, job_due;
 } kvi_sim_machine;
 
 struct kv_sim {
@@ -58,12 +61,14 @@ struct kv_sim {
     unsigned count;
     kvi_sim_machine *machines;
     uint8_t ring_bits;
-    uint8_t workers; /* kv_options.workers of its stores, a setting; no thread is started */
+    /* The value of kv_options.workers for the simulated stores; no thread is really started. */
+    uint8_t workers;
     kv_log_fn *log;
     void *log_user;
 };
 
-/** Like kv_sim_open(), with sizes for the engine. shape NULL: the simulator's own small ones. */
+/** Like kv_sim_open(), with sizes for the engine. If `shape` is NULL, the simulator's own small
+ *  sizes apply. */
 int kvi_sim_open_sized(kv_sim *sim, unsigned machine, const kv_options *options,
                        const kvi_lsm_sizes *shape, kv **out) KVI_NODISCARD;
 
@@ -75,14 +80,15 @@ void kvi_sim_machine_deinit(kvi_sim_machine *m);
 void kvi_sim_machine_detect_close(kvi_sim_machine *m);
 /** Aborts with a message, because the host has broken a rule of kv_sim.h at this machine. */
 [[noreturn]] void kvi_sim_machine_abort(const kvi_sim_machine *m, const char *reason);
-/** Aborts if the host still holds a result of the machine's closed store. The memory of a result
- *  belongs to the simulated process. */
+/** Aborts if the application still holds a result of the machine's closed store. The memory of a
+ *  result belongs to the simulated process. */
 void kvi_sim_machine_check_released(const kvi_sim_machine *m);
-/** Counts the uses of the machine's disk that may block, except for `inspections`. */
+/** Counts the uses of the machine's disk that may block, except for a test's own reads
+ *  (m->inspections). */
 uint64_t kvi_sim_machine_disk_uses(const kvi_sim_machine *m);
 /** Schedules a step of the machine's store now. */
 void kvi_sim_machine_schedule_step(kvi_sim_machine *m);
-/** Schedules the next events of a machine after calls of the host. */
+/** Schedules the next events of a machine after the application has made calls on it. */
 void kvi_sim_machine_schedule_events(kvi_sim_machine *m);
 void kvi_sim_machine_pause(kvi_sim_machine *m, bool paused);
 /** Stops or resumes the jobs of the machine's executor. */

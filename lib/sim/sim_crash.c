@@ -5,7 +5,7 @@
 #include "sim/sim_disk.h"
 #include "system/base/check.h"
 
-/* Collects the names that survive. They refer to from's inodes. */
+/* Collects the names that survive the crash. They refer to the inodes of the directory `from`. */
 static int names_left(const kvi_sim_dir *from, enum kvi_sim_crash variant, kvi_sim_rng *rng,
                       kvi_sim_names *left)
 {

@@ -48,15 +48,17 @@ typedef struct kvi_sim_dir {
     kvi_sim_names current, durable;
     kvi_sim_change *changes;
     size_t change_count, change_cap;
-    uint64_t changed; /* as kvi_os_entry.changed_ns */
+    uint64_t changed; /* the directory's change time, as in kvi_os_entry.changed_ns */
     bool locked_elsewhere;
-    bool name_unsynced; /* a power loss may take the directory, with all its files */
+    /* The directory's own name is not synced, so a power loss may remove the directory, with all
+     * its files. */
+    bool name_unsynced;
 } kvi_sim_dir;
 
 typedef struct kvi_sim_dir_handle {
     kvi_os_dir base;
     kvi_sim_dir *dir;
-    /** The lock file that this handle has locked: holds a reference; or NULL. */
+    /** The lock file that this handle has locked, or NULL. The handle holds a reference to it. */
     kvi_sim_inode *locked;
 } kvi_sim_dir_handle;
 
@@ -65,8 +67,9 @@ typedef struct kvi_sim_file_handle {
     kvi_sim_fs *fs;
     kvi_sim_inode *node; /* holds a reference */
     bool writable;
-    uint64_t map_len;   /* size of the mapping; 0: there is none */
-    uint8_t *map_bytes; /* owned; only requested ranges are valid; NULL: none yet */
+    uint64_t map_len; /* size of the mapping; 0: there is none */
+    /* owned; only the ranges that callers have asked for hold valid bytes; NULL: none yet. */
+    uint8_t *map_bytes;
     uint64_t populated_at, populated_end; /* the last range that was populated without a gap */
     char name[KVI_OS_NAME_MAX + 1];       /* name at open, for error details */
 } kvi_sim_file_handle;
@@ -83,14 +86,15 @@ struct kvi_sim_fs {
     kvi_sim_mutation_fn *hook;
     void *hook_user;
     bool in_hook;
-    /* Optional. Sees the data of each write and each store. A crash copy has none. */
+    /* Optional callback. Receives the data of each write call, and of each store to a mapping. A
+     * crash copy of the disk does not inherit it. */
     void (*on_write)(const char *name, const void *data, size_t len);
     bool off; /* the power is off: calls fail and change nothing */
     size_t open_dirs, open_files;
-    uint64_t births;       /* seed of the next inode's birth number */
-    bool no_birth_times;   /* every file has the birth number 0 */
+    uint64_t births;       /* seed of the next inode's birth number (creation mark) */
+    bool no_birth_times;   /* simulate a file system without birth times: every file reports 0 */
     uint64_t now_ns;       /* time of the last change of a file or directory */
-    uint64_t cloned_bytes; /* size of the pages that clones hold */
+    uint64_t cloned_bytes; /* size of the pages that cloned files hold */
 };
 
 /** Returns the time of a change that is being made. Each change takes a nanosecond. */
@@ -141,7 +145,8 @@ int kvi_sim_fs_add_dir(kvi_sim_fs *fs, const char *path, kvi_sim_dir **out) KVI_
 /** Adds an inode to the disk's list. */
 void kvi_sim_fs_adopt(kvi_sim_fs *fs, kvi_sim_inode *n);
 
-/** Set or remove a current name, and update the inodes' count of names. */
+/** These two set or remove a name in the directory's current (possibly unsynced) state, and update
+ *  the link counts of the inodes. */
 int kvi_sim_dir_set_current(kvi_sim_dir *d, const char *name, kvi_sim_inode *node) KVI_NODISCARD;
 void kvi_sim_dir_drop_current(kvi_sim_dir *d, const char *name);
 

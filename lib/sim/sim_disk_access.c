@@ -63,8 +63,8 @@ int kvi_sim_fs_make_dir(kvi_sim_fs *fs, const char *path)
     return err;
 }
 
-/* Sets a name among both the current and the durable names. Commits the pending changes first, so
- * that none of them can undo the new name. */
+/* Sets a directory entry in both the current and the durable state of the directory. Commits the
+ * pending changes first, so that none of them can undo the new name. */
 static int set_name(kvi_sim_dir *d, const char *name, kvi_sim_inode *node)
 {
     int err = kvi_sim_dir_commit(d);
@@ -124,7 +124,8 @@ int kvi_sim_fs_copy_dir(kvi_sim_fs *fs, const char *path, kvi_sim_fs *to_fs, con
                              "cannot copy %s: the directory is missing or empty (simulated)", path);
     KVI_ASSERT(from != to);
     while (!err && to && to->current.count > 0) {
-        kvi_sim_entry first = to->current.entries[0]; /* the removal overwrites the entry */
+        /* A copy, because the removal overwrites the entry. */
+        kvi_sim_entry first = to->current.entries[0];
 
         err = kvi_sim_fs_remove_file(to_fs, to_path, first.name);
     }

@@ -29,15 +29,15 @@
 
 typedef struct kvi_sim_env {
     kvi_os_env os;       /* pass this to the code under test */
-    const kvi_mem *real; /* the simulator's own memory */
+    const kvi_mem *real; /* the allocator for the simulator's own memory */
     kvi_sim_fs *fs;
     kvi_sim_clock clock;
     kvi_sim_exec exec;
     kvi_sim_alloc alloc;
-    kvi_mem mem; /* uses alloc; this is os.mem */
+    kvi_mem mem; /* allocates from `alloc`; os.mem points here */
     kvi_sim_rand rand;
     kvi_sim_rng seeds; /* seeds for later restarts */
-    uint32_t slice;    /* the executor's bytes per job run; kept over restarts */
+    uint32_t slice;    /* bytes that a background job handles in one run; kept over restarts */
     uint64_t log_counts[KV_LOG_DEBUG + 1]; /* number of logged lines by level */
     char log_last[KVI_SIM_LOG_MAX + 1];
 } kvi_sim_env;
@@ -45,11 +45,11 @@ typedef struct kvi_sim_env {
 /** Initializes a machine with an empty disk. mem is borrowed. KV_OK or KV_ENOMEM. */
 int kvi_sim_env_init(kvi_sim_env *e, const kvi_mem *mem, uint64_t seed) KVI_NODISCARD;
 
-/** Initializes a machine with this disk, and takes ownership of it. */
+/** Initializes a machine with this disk, and takes ownership of the disk. */
 void kvi_sim_env_init_on(kvi_sim_env *e, const kvi_mem *mem, uint64_t seed, kvi_sim_fs *disk);
 
-/** Makes background jobs work in slices of that many bytes, as in a stepped store; 0: long
- *  steps. */
+/** Makes background jobs work in slices of that many bytes, as in a store that the application
+ *  drives with kv_step(); 0: long steps. */
 void kvi_sim_env_set_slice(kvi_sim_env *e, uint32_t bytes);
 
 /** Asserts that no memory, job or open file is left, and frees the disk. */

@@ -15,8 +15,8 @@ static size_t count_urgent(const kvi_sim_exec *e)
     return n;
 }
 
-/* Chooses a random waiting job, only among the urgent ones if urgent_first is set. At least one
- * waits. */
+/* Chooses a random waiting job, only among the urgent ones if urgent_first is set. At least one job
+ * must be waiting. */
 static kvi_os_job *draw(kvi_sim_exec *e)
 {
     size_t urgent = e->urgent_first ? count_urgent(e) : 0;

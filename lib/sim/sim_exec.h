@@ -18,8 +18,8 @@
 #include "sim/sim_rand.h"
 #include "system/os/executor.h"
 
-/** Limit of jobs that run other jobs while they wait. Exceeding it is treated as endless
- *  recursion. */
+/** The maximum nesting depth of jobs that run other jobs while they wait. Exceeding it is treated
+ *  as endless recursion. */
 #define KVI_SIM_EXEC_DEPTH_MAX 16
 
 typedef struct kvi_sim_exec {
@@ -31,11 +31,11 @@ typedef struct kvi_sim_exec {
     uint64_t ran;
     unsigned depth; /* number of running jobs, nested in each other */
     bool stopped;
-    /* Settings. */
+    /* The fields below are settings that the user of the simulator may change. */
     kvi_os_clock *const *clock; /* borrowed; NULL, the default: no timer may be submitted */
     bool urgent_first;
-    /** Probability that a submit outside any job runs a waiting job at once. 0 by default,
-     *  because submitters may hold locks. */
+    /** Probability that submitting a job immediately runs a waiting job, unless the submitter is
+     *  itself a job. 0 by default, because submitters may hold locks. */
     uint32_t eager_ppm;
 } kvi_sim_exec;
 

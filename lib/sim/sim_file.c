@@ -38,11 +38,12 @@ static int file_read(kvi_os_file *f, uint64_t offset, void *buf, size_t len, siz
     return KV_OK;
 }
 
-/* Reads nothing, as a hint may. It exists so that tests run the callers' prefetching code. */
+/* Does nothing, which is allowed because a prefetch is only a hint. The function exists so that
+ * tests run the callers' prefetching code. */
 static void file_prefetch(kvi_os_file *f, uint64_t offset, size_t len)
 {
     (void)f, (void)offset;
-    KVI_ASSERT(len > 0); /* posix_fadvise() would read all the rest of the file */
+    KVI_ASSERT(len > 0); /* with len 0, posix_fadvise() would read the rest of the file */
 }
 
 /* Returns a random length for a partial write, of up to `most` bytes. The result is often exactly
@@ -115,8 +116,8 @@ static int file_sync(kvi_os_file *f)
     return sync_part(handle_of(f), 0, 0);
 }
 
-/* Counts as two mutations and two calls if synced: the write and the sync. Like RWF_DSYNC, the sync
- * covers only the bytes of this write. */
+/* If `synced` is set, the simulator counts this as two calls and two mutations: the write and the
+ * sync. Like RWF_DSYNC, the sync covers only the bytes of this write. */
 static int file_append(kvi_os_file *f, uint64_t offset, const void *data, size_t len, bool synced,
                        size_t *done)
 {

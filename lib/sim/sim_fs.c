@@ -71,11 +71,13 @@ void kvi_sim_fs_adopt(kvi_sim_fs *fs, kvi_sim_inode *n)
 int kvi_sim_dir_set_current(kvi_sim_dir *d, const char *name, kvi_sim_inode *node)
 {
     kvi_sim_inode *old = kvi_sim_names_find(&d->current, name);
-    bool had_one = kvi_sim_names_have(&d->current, node); /* node loses that name */
+    /* If the inode has a name here already, the new name replaces it. */
+    bool had_one = kvi_sim_names_have(&d->current, node);
     int err;
 
     if (old)
-        kvi_sim_inode_ref(old); /* keeps it alive after the set drops its reference */
+        /* Keeps the old inode alive after the set of names drops its reference. */
+        kvi_sim_inode_ref(old);
     err = kvi_sim_names_put(&d->current, name, node);
     if (err == KV_OK) {
         if (old && old != node)
@@ -116,7 +118,7 @@ static int first_error(int injected, int result)
     return injected ? injected : result;
 }
 
-/* Adds a new current name to d. It is not durable yet. */
+/* Adds a new name to the directory d. The name is visible at once, but not durable yet. */
 static int add_name(kvi_sim_dir *d, const char *name, kvi_sim_inode *node)
 {
     int err = kvi_sim_dir_set_current(d, name, node);
@@ -350,7 +352,7 @@ static int dir_close(kvi_os_dir *base)
     return err;
 }
 
-/* Not counted as a call, because it leaves the disk as it was. */
+/* The simulator does not count this as a file system call, because it leaves the disk as it was. */
 static int dir_probe(kvi_os_dir *base, const char *name, uint64_t most, bool may_write,
                      uint64_t *bytes)
 {
@@ -367,7 +369,7 @@ static int dir_probe(kvi_os_dir *base, const char *name, uint64_t most, bool may
     return err;
 }
 
-/* Not counted as a call, because it does not access the disk. */
+/* Not counted among the simulated file system's calls, because it does not access the disk. */
 static int dir_free_space(kvi_os_dir *base, uint64_t *bytes)
 {
     const kvi_sim_fs *fs = handle_of(base)->dir->fs;

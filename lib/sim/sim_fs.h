@@ -72,11 +72,11 @@ void kvi_sim_fs_set_hook(kvi_sim_fs *fs, kvi_sim_mutation_fn *fn, void *user);
  *  its new size without the data, and then reads as zeros. With torn sectors or pages, a page that
  *  was never on disk may instead read as remains of other files, as on ext4 with data=writeback. */
 enum kvi_sim_crash {
-    KVI_SIM_DROP,      /* no unsynced data */
+    KVI_SIM_DROP,      /* no unsynced data survives */
     KVI_SIM_KEEP,      /* all unsynced data, as if the system had had time to write it */
     KVI_SIM_RANDOM,    /* any subset of the write calls */
     KVI_SIM_TORN_1,    /* any subset of the write calls, each whole or truncated at any byte */
-    KVI_SIM_TORN_512,  /* any subset of the changed sectors */
+    KVI_SIM_TORN_512,  /* any subset of the changed 512-byte sectors survives */
     KVI_SIM_TORN_4096, /* any subset of the changed pages */
     KVI_SIM_CRASHES
 };
@@ -92,7 +92,7 @@ int kvi_sim_fs_crash_copy(kvi_sim_fs *src, enum kvi_sim_crash variant, uint64_t 
 /** The kinds of calls that are counted and can fail. A call that is refused because of its argument
  *  (KV_ENOENT …) counts too. */
 enum kvi_sim_fs_call {
-    KVI_SIM_CALL_ANY, /* as a counter: the sum of all kinds */
+    KVI_SIM_CALL_ANY, /* as an index of the counters: the sum over all kinds of calls */
     KVI_SIM_CALL_OPEN_DIR,
     KVI_SIM_CALL_CLOSE_DIR,
     KVI_SIM_CALL_LOCK,
@@ -101,7 +101,7 @@ enum kvi_sim_fs_call {
     KVI_SIM_CALL_RENAME,
     KVI_SIM_CALL_UNLINK,
     KVI_SIM_CALL_LINK,
-    KVI_SIM_CALL_OPEN, /* of an existing file */
+    KVI_SIM_CALL_OPEN, /* opening an existing file */
     KVI_SIM_CALL_CREATE,
     KVI_SIM_CALL_READ,
     KVI_SIM_CALL_WRITE,
@@ -122,30 +122,33 @@ enum kvi_sim_fs_call {
  *  - close: the handle is closed all the same.
  *  - any other call: no effect, unless uncertain is set. */
 typedef struct kvi_sim_fs_faults {
-    /* Fails one particular call: number fail_at (from 0) of its kind, and if from_then_on is set
-     * also all later ones of the kind. fail_with KV_OK: none. */
+    /* Makes call number fail_at (counted from 0) of the kind fail_call fail with the error
+     * fail_with. If from_then_on is set, all later calls of that kind fail too. If fail_with is
+     * KV_OK, no call fails. */
     enum kvi_sim_fs_call fail_call;
     uint64_t fail_at;
     bool from_then_on;
     int fail_with;
-    bool stops; /* instead of failing, call fail_at switches the machine off */
+    bool stops; /* instead of failing, call number fail_at switches the machine off */
     /* A create, rename, unlink or link that fails with KV_EIO takes effect half of the time. */
     bool uncertain;
     /* Fails calls of a kind at random. [KVI_SIM_CALL_ANY] applies to all kinds. */
     uint32_t error_ppm[KVI_SIM_CALLS];
-    int error;         /* error code of random failures; KV_OK: KV_EIO */
+    int error;         /* error code of random failures; KV_OK selects the default, KV_EIO */
     uint64_t capacity; /* size of the disk in bytes, compared to kvi_sim_fs_used(); 0: no limit */
     bool whole_pages;  /* each file takes a multiple of the page size, as on a real file system */
-    /* As with the quota of a user: the capacity is enforced, but free_space does not show it. */
+    /* Simulates a user's disk quota: `capacity` is enforced, but free_space() does not show it. */
     bool hides_capacity;
-    bool allocates_by_writing; /* as without fallocate(2): a probe has to write */
-    uint32_t inodes; /* limit of kvi_sim_fs_inodes(); one more file is KV_ENOSPC; 0: no limit */
+    /* Simulates a lack of fallocate(2), so a test for free space must write. */
+    bool allocates_by_writing;
+    uint32_t inodes; /* most inodes; creating a further file fails with KV_ENOSPC; 0: no limit */
     bool evict;      /* after a failed sync, reads return the data on disk */
     /* As on btrfs, or in shared blocks: each page of a write needs a free page of the capacity,
      * also in place. The page that it replaces is free after the next sync. */
     bool copies_on_write;
-    uint32_t evict_ppm;       /* chance that a read first evicts the pages of a failed sync */
-    uint32_t rot_ppm;         /* chance that a read first flips a bit of its range on disk */
+    /* Chance that cached pages whose sync has failed are evicted before a read. */
+    uint32_t evict_ppm;
+    uint32_t rot_ppm; /* chance that, before a read, a bit of the range being read flips on disk */
     uint32_t misdirect_ppm;   /* chance that a read returns data from another place */
     uint32_t lost_rename_ppm; /* chance that a rename succeeds but never becomes durable */
     uint32_t files_max;       /* limit of open files; one more is KV_EMFILE; 0: no limit */
@@ -155,11 +158,11 @@ typedef struct kvi_sim_fs_faults {
 typedef struct kvi_sim_fs_counts {
     uint64_t mutations;
     uint64_t calls[KVI_SIM_CALLS];
-    uint64_t failed; /* calls that an injected fault has failed */
+    uint64_t failed; /* calls that failed because of an injected fault */
     uint64_t rotted, misdirected, lost_renames;
     uint64_t evicted;       /* pages that evict_ppm or a file's evict() has changed */
-    uint64_t read_bytes;    /* by calls, not through mappings */
-    uint64_t written_bytes; /* by calls, not through mappings */
+    uint64_t read_bytes;    /* by read calls, not through memory mappings */
+    uint64_t written_bytes; /* by write calls, not through memory mappings */
     uint64_t mapped_reads, mapped_stores;
     uint64_t bus_errors; /* SIGBUS, which stops the process like kvi_sim_fs_power_off() */
 } kvi_sim_fs_counts;
@@ -172,7 +175,8 @@ void kvi_sim_fs_set_faults(kvi_sim_fs *fs, const kvi_sim_fs_faults *faults);
 int kvi_sim_fs_power_off(kvi_sim_fs *fs) KVI_NODISCARD;
 
 /** Starts another process on the disk, after kvi_sim_fs_power_off() has stopped the previous one.
- *  Unsynced data stays unsynced. As in a crash copy, there are no faults and no hook. */
+ *  Unsynced data stays unsynced. The injected faults and the hook are cleared, as in a copy of the
+ *  disk after a crash. */
 void kvi_sim_fs_restart(kvi_sim_fs *fs, uint64_t seed);
 
 const kvi_sim_fs_counts *kvi_sim_fs_get_counts(const kvi_sim_fs *fs);
@@ -185,7 +189,7 @@ typedef struct kvi_sim_fs_traffic {
     bool waited;    /* a caller has waited for the device: it has read or synced */
 } kvi_sim_fs_traffic;
 
-/** Returns the traffic since the last call. */
+/** Returns the disk's I/O counters since the last call. */
 kvi_sim_fs_traffic kvi_sim_fs_take_traffic(kvi_sim_fs *fs);
 
 /* --- direct access for tests: not counted, no faults; current and durable state alike ------ */

@@ -58,7 +58,7 @@ void kv_history_free(kv_history *h)
 
 /* --- texts and keys: under the lock ----------------------------------------------------------- */
 
-/** Returns the text with these bytes. NULL: out of memory. */
+/** Returns the history's shared record (text) for these bytes. NULL: out of memory. */
 static kvi_history_text *text_of(kv_history *h, kvi_slice bytes)
 {
     uint64_t digest[2];

@@ -23,33 +23,36 @@
 #define KVI_HISTORY_TEXT_KEPT 24u
 
 typedef struct kvi_history_text {
-    struct kvi_history_text *next; /* another one with the same low half of the digest */
+    struct kvi_history_text *next; /* the next text whose digest has the same low half */
     uint64_t digest_high;
     size_t len;
-    uint32_t id;       /* from 1 */
-    uint64_t answered; /* for contexts: time of the first answer that had it */
+    uint32_t id; /* ids count from 1 */
+    /* If this text is a causal context: time of the first answer that returned it. */
+    uint64_t answered;
     uint8_t kept, head[KVI_HISTORY_TEXT_KEPT];
 } kvi_history_text;
 
 typedef struct kvi_history_op {
-    uint64_t begin, end; /* end: KVI_ORDER_NO_END until it is recorded */
+    uint64_t begin, end; /* `end` is KVI_ORDER_NO_END until the operation's end is recorded */
     uint32_t next;       /* the key's next operation; 0: none. Numbers are indexes + 1 */
     int err;
     kvi_history_text *value;  /* written or returned; NULL: none */
     kvi_history_text *given;  /* context that a write was given; NULL: none */
     kvi_history_text *answer; /* context in the result; NULL: none */
-    kvi_history_text *base;   /* of an addition with a known sum: the number before it */
-    kvi_history_text *found;  /* the value that a refused write has found; NULL: none */
+    /* For an addition whose result is known: the value before the addition. */
+    kvi_history_text *base;
+    /* The key's current value, as returned by a refused write; NULL: none. */
+    kvi_history_text *found;
     int64_t delta;
     uint8_t call, condition;
-    bool wants_current; /* it has KV_RETURN_CURRENT */
-    bool current;       /* it was refused, and has returned `found` */
+    bool wants_current; /* the operation has the flag KV_RETURN_CURRENT */
+    bool current;       /* the write was refused, and has returned the current value in `found` */
     bool unseen;        /* a get whose value was not recorded */
     bool siblings;      /* a get that returned several values */
 } kvi_history_op;
 
 typedef struct kvi_history_key {
-    struct kvi_history_key *next; /* another one with the same low half of the digest */
+    struct kvi_history_key *next; /* the next key with the same low half of the digest */
     uint32_t first, last, count;
     size_t len;
     uint8_t bytes[];
@@ -61,8 +64,9 @@ struct kv_history {
     kvi_mem mem;
     kvi_os_fork_detector fork;
     kvi_os_mutex lock;
-    enum kvi_history_clock clock; /* how the first call gave the time */
-    bool strong;                  /* see kvi_history_set_strong() */
+    /* Whether the first recorded call passed its own time; all calls must do the same. */
+    enum kvi_history_clock clock;
+    bool strong; /* see kvi_history_set_strong() */
     uint64_t calls;
     kvi_history_op *ops;
     uint32_t count, cap;

@@ -9,8 +9,8 @@
 #include "system/base/number.h"
 #include "system/base/struct_size.h"
 
-/** Limit of the steps of all searches together. A key may use half of what is left, so that a key
- *  that is too difficult leaves steps for the other keys. */
+/** Limit of the steps of all searches together. The search for one key may use half of the
+ *  remaining steps, so that a key that is too difficult leaves steps for the other keys. */
 #define STEPS_MAX UINT64_C(400000000)
 
 typedef struct judge {
@@ -72,9 +72,9 @@ static uint32_t value_of(const judge *j, const kvi_history_op *op)
 {
     if (op->unseen)
         return KVI_ORDER_PRESENT;
-    if (op->siblings) /* a register has no siblings, so use a value that no write has */
+    if (op->siblings) /* siblings are not linearizable, so use a value that no write has written */
         return j->h->text_count + 1;
-    /* An unknown sum also gets a value of its own, which no get returns. */
+    /* An addition whose result is unknown also gets a special value, which no get returns. */
     if (op->call == KV_REQUEST_ADD && !op->value && !op->current)
         return j->h->text_count + 2;
     return id_of(op->current ? op->found : op->value);
@@ -92,8 +92,8 @@ static void set_numbers(const kvi_history_op *op, kvi_order_op *out)
     out->base = id_of(op->base);
 }
 
-/** Adds operation `number` to the current key's operations, unless the operation has neither an
- *  effect nor an answer. */
+/** Adds operation `number` to the current key's operations, unless the operation neither changed
+ *  the key nor returned a result. */
 static void add(judge *j, uint32_t number)
 {
     const kvi_history_op *op = &j->h->ops[number - 1];
@@ -131,7 +131,8 @@ static int compare_begins(const void *left, const void *right)
     return (a->source > b->source) - (a->source < b->source);
 }
 
-/** Checks that each context comes from an earlier answer. */
+/** Checks that each causal context that a write was given comes from the answer to an earlier
+ *  operation. */
 static int check_contexts(const kv_history *h, const kvi_history_key *key)
 {
     const kvi_history_op *op;
@@ -159,7 +160,7 @@ static int check_contexts(const kv_history *h, const kvi_history_key *key)
 
 /* --- judging ---------------------------------------------------------------------------------- */
 
-/** Sets the error detail to the text, as one line. */
+/** Sets the thread's error message to `text`, joined into one line. */
 static int fail(const char *text)
 {
     char line[KVI_ERROR_DETAIL_MAX];
@@ -187,7 +188,8 @@ static int report_violation(judge *j, const kvi_history_key *key, kvi_order_op *
     return fail(j->report.text);
 }
 
-/** Searches with half of the remaining steps. */
+/** Searches for a valid order of the operations, using at most half of the remaining step
+ *  budget. */
 static int search(judge *j, const kvi_order_op *ops, uint32_t count)
 {
     int err = kvi_order_search(&j->order, ops, count, j->steps / 2);
@@ -197,8 +199,8 @@ static int search(judge *j, const kvi_order_op *ops, uint32_t count)
 }
 
 /** Copies the key's operations to j->plain, with their conditions and contexts removed. Returns
- *  whether that has removed anything. Returns false if there are additions, which always depend on
- *  the old value. */
+ *  whether there was any condition or context to remove. Returns false if there are additions,
+ *  which always depend on the old value. */
 static bool make_plain(judge *j)
 {
     bool any = false;
@@ -229,7 +231,8 @@ static int judge_key(judge *j, const kvi_history_key *key)
     for (uint32_t n = key->first; n; n = j->h->ops[n - 1].next)
         add(j, n);
     qsort(j->ops, j->count, sizeof *j->ops, compare_begins);
-    /* Search without conditions first, because that finds most violations fast. */
+    /* First search for a linearization that ignores the writes' conditions, because that finds most
+     * violations fast. */
     if (make_plain(j) && search(j, j->plain, j->plain_count) == KV_ECONFLICT)
         return report_violation(j, key, j->plain, j->plain_count);
     err = search(j, j->ops, j->count);
@@ -261,7 +264,7 @@ static int judge_all(judge *j)
                          (unsigned long long)j->report.undecided, j->undecided->count);
 }
 
-/** Sets the numbers of the report. Returns the largest number of operations on a key. */
+/** Fills in the counts of the report. Returns the largest number of operations on a key. */
 static uint32_t count_keys(judge *j)
 {
     uint32_t most = 1;
@@ -271,7 +274,8 @@ static uint32_t count_keys(judge *j)
     j->report.operations = j->h->count;
     KVI_MAP_EACH(i, &j->h->keys)
         for (const kvi_history_key *k = kvi_map_at(&j->h->keys, i)->value; k; k = k->next) {
-            j->report.keys += k->count > 0; /* a refused call may have added the key */
+            /* Skip a key without operations, left by a refused call. */
+            j->report.keys += k->count > 0;
             most = k->count > most ? k->count : most;
         }
     return most;

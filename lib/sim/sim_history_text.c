@@ -43,7 +43,7 @@ static int quote_text(kvi_buf *out, const kvi_history_text *text)
     return kvi_history_quote(out, text->head, text->kept, text->len);
 }
 
-/** Says which of the operations answered the context that this one was given. */
+/** Prints which of `ops` returned the context that `op` was given. */
 static int print_given(kv_history *h, const kvi_history_op *op, const kvi_order_op *ops,
                        uint32_t count)
 {
@@ -75,7 +75,7 @@ static int print_request(kv_history *h, const kvi_history_op *op, const kvi_orde
 
 static int print_answer(kv_history *h, const kvi_history_op *op)
 {
-    const char *name = kvi_error_name(op->err); /* "KV_OK: success" */
+    const char *name = kvi_error_name(op->err); /* has the form "KV_OK: success" */
     bool get = op->call == KV_REQUEST_GET;
 
     if (op->end == KVI_ORDER_NO_END)

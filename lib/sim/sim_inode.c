@@ -171,8 +171,8 @@ void kvi_sim_inode_read(const kvi_sim_inode *n, uint64_t offset, void *buf, size
     }
 }
 
-/* Writes to the current image. The size is updated page by page, so that the image is consistent
- * after a failure. */
+/* Writes to the file's current contents (its image). The size is updated page by page, so that the
+ * image is consistent after a failure. */
 static int write_cur(kvi_sim_inode *n, uint64_t offset, const uint8_t *data, size_t len)
 {
     while (len > 0) {
@@ -349,7 +349,8 @@ int kvi_sim_inode_patch(kvi_sim_inode *n, uint64_t offset, const void *data, siz
     return KV_OK;
 }
 
-/* Zeros the page that holds the new end of the file from len on, in both images. */
+/* Zeros the bytes from len on in the page that holds the file's new end, in both the current and
+ * the durable image. */
 static int cut_slot(kvi_sim_slot *slot, size_t len, const kvi_mem *mem)
 {
     bool same = slot->cur == slot->disk;

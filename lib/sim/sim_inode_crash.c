@@ -13,7 +13,7 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/** Probability that a file's new size survives without its last bytes. */
+/** Probability that a crash keeps a file's new size but loses the last bytes written. */
 #define SIZE_ALONE_PPM 250000u
 
 uint32_t kvi_sim_draw_survival_rate(kvi_sim_rng *rng)
@@ -23,8 +23,8 @@ uint32_t kvi_sim_draw_survival_rate(kvi_sim_rng *rng)
     return rates[kvi_sim_rng_below(rng, sizeof rates / sizeof rates[0])];
 }
 
-/* Returns whether a unit has changed since the last sync. If the durable image has no such page
- * yet, the whole current page is new, even if it is zero. */
+/* Returns whether the `unit` bytes at `at` in a page have changed since the last sync. If the
+ * durable image has no such page yet, the whole current page is new, even if it is zero. */
 static bool unit_changed(const kvi_sim_slot *slot, size_t at, size_t unit)
 {
     if (!slot->disk)
@@ -126,7 +126,8 @@ static int lay_some(const kvi_sim_inode *from, kvi_sim_inode *to, enum kvi_sim_c
     return err == KV_OK && units ? lay_remains(from, to, *rng) : err;
 }
 
-/* Makes the current image equal to the durable one. Slots past its end are empty. */
+/* Resets the file's cached contents to its durable contents. Page slots past the end of the file
+ * are empty. */
 static void settle(kvi_sim_inode *n)
 {
     n->count = (size_t)((n->disk_size + KVI_SIM_PAGE - 1) / KVI_SIM_PAGE);

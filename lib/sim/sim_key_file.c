@@ -2,7 +2,8 @@
  * Key files on the simulated disk: kvi_os_key_file_ops of os/fs.h.
  *
  * A path is a directory and a name, split at the last '/'; without one, the directory is ".". Each
- * step is a call of the directory or of the file, so it is a mutation and can fail like any other.
+ * step is a call of the directory or of the file, so it counts as a mutation, and can fail like any
+ * other call.
  */
 #include <stdio.h>
 #include <string.h>
@@ -13,7 +14,7 @@
 
 #define DIR_PATH_MAX 256u
 
-/** The open directory of a key file, and the open file. Either is NULL until it is open. */
+/** The open directory of a key file, and the open file. Each is NULL until it has been opened. */
 typedef struct place {
     kvi_os_dir *dir;
     kvi_os_file *file;

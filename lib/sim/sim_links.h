@@ -19,24 +19,26 @@
 #include "system/base/mem.h"
 
 typedef struct kvi_sim_link_shape {
-    uint64_t far_ns;      /* one way, between two sites */
+    uint64_t far_ns;      /* one-way latency between two sites */
     uint64_t rate;        /* bytes that leave a queue in a second; 0: no limit */
-    uint64_t queue_bytes; /* limit of a queue; 0: none */
+    uint64_t queue_bytes; /* most bytes in a send queue; 0: no limit */
     bool per_peer;        /* a machine has one queue for each peer, instead of one for all */
-    bool per_site;        /* one queue from site to site; sites must be below the machine count */
+    /* One queue for each direction between two sites; site numbers must be below the machine
+     * count. */
+    bool per_site;
 } kvi_sim_link_shape;
 
 /** The latency and the connection set-up time of one direction between two machines. */
 typedef struct kvi_sim_link_times {
-    uint64_t latency_ns; /* one way, in addition to far_ns */
+    uint64_t latency_ns; /* one-way latency, which is added to far_ns */
     uint64_t setup_ns;   /* time for the name lookup and handshakes; 0: needs no connection */
 } kvi_sim_link_times;
 
-/** One direction between two machines. */
+/** One direction of the network link between two machines. */
 typedef struct kvi_sim_link {
     kvi_sim_link_times times;
-    uint64_t empty_ns;   /* when its queue is empty */
-    uint64_t arrival_ns; /* when its last message that was not urgent arrives */
+    uint64_t empty_ns;   /* the time at which the link's queue will be empty */
+    uint64_t arrival_ns; /* arrival time of the link's last non-urgent message */
     uint64_t ready_ns;   /* when the set-up of its connection ends; 0: there is no connection */
     uint64_t life;       /* the receiver's `life` when it accepted the connection; 0: not yet */
 } kvi_sim_link;
@@ -46,7 +48,7 @@ typedef struct kvi_sim_links {
     uint32_t count; /* number of machines */
     kvi_sim_link_shape shape;
     uint32_t *sites;     /* the site of each machine; NULL until a shape is set */
-    kvi_sim_link *links; /* [from * count + to] */
+    kvi_sim_link *links; /* the link between two machines is at [from * count + to] */
 } kvi_sim_links;
 
 /** When a message has left its sender, and when it arrives. */
@@ -57,11 +59,13 @@ typedef struct kvi_sim_passage {
 void kvi_sim_links_init(kvi_sim_links *l, const kvi_mem *mem, uint32_t count);
 void kvi_sim_links_deinit(kvi_sim_links *l);
 
-/** Sets the shape of all links. Messages in flight keep their times. KV_ENOMEM. */
+/** Sets the latency, bandwidth and queues of all links. Messages in flight keep their arrival
+ *  times. KV_ENOMEM. */
 int kvi_sim_links_shape(kvi_sim_links *l, const kvi_sim_link_shape *shape) KVI_NODISCARD;
 /** Moves a machine to a site. kvi_sim_links_shape() must have been called. */
 void kvi_sim_links_place(kvi_sim_links *l, uint32_t machine, uint32_t site);
-/** Sets the times of one direction. kvi_sim_links_shape() must have been called. */
+/** Sets the delays of the link from `from` to `to`, in that direction only. kvi_sim_links_shape()
+ *  must have been called. */
 void kvi_sim_links_set_times(kvi_sim_links *l, uint32_t from, uint32_t to,
                              kvi_sim_link_times times);
 /** Returns the link from `from` to `to` if it has a connection set-up time, or else NULL. `from`

@@ -46,8 +46,8 @@ void kvi_sim_machine_set_drift(kvi_sim_machine *m, int64_t ppm)
 
 #define DISK_SLICE_NS (20 * KVI_MS_NS) /* disk time for one slice of background work */
 
-/** Extends the disk's busy time by the transfer of the bytes that were read or written since the
- *  last call. */
+/** Extends the disk's busy time by the time needed to transfer the bytes that were read or written
+ *  since the last call. */
 static void charge_disk(kvi_sim_machine *m)
 {
     kvi_sim_fs_traffic traffic = kvi_sim_fs_take_traffic(m->env.fs);
@@ -106,7 +106,8 @@ void kvi_sim_machine_check_released(const kvi_sim_machine *m)
                                  "each kv_result of the store before kv_sim_crash() or kv_close()");
 }
 
-/* An open store always has its directory open, so a disk without open handles means a close. */
+/* An open store always has its directory open, so if the disk has no open handles, the store was
+ * closed. */
 void kvi_sim_machine_detect_close(kvi_sim_machine *m)
 {
     if (m->db && kvi_sim_fs_open_count(m->env.fs) == 0)
@@ -141,13 +142,14 @@ uint64_t kvi_sim_machine_disk_uses(const kvi_sim_machine *m)
 }
 
 /** Steps the store. If the store has worker threads, checks that the step itself has not used the
- *  disk. A callback that waits for another store runs further events, which may be jobs of this
- *  machine. */
+ *  disk. The check is skipped if other events have run during the step, as when a callback waits
+ *  for another store. Those events may be this machine's jobs, which do use the disk. */
 static void step_store(kvi_sim_machine *m)
 {
     uint64_t uses = kvi_sim_machine_disk_uses(m), events = m->sim->world.ran;
 
-    (void)kv_step(m->db, 1); /* no virtual time passes inside, so this runs all ready work */
+    /* No simulated time passes during the call, so this runs all ready work. */
+    (void)kv_step(m->db, 1);
     if (m->sim->workers > 0 && m->sim->world.ran == events)
         KVI_ASSERT(kvi_sim_machine_disk_uses(m) == uses);
 }
@@ -213,7 +215,7 @@ void kvi_sim_machine_pause_disk(kvi_sim_machine *m, bool paused)
 
     m->disk_paused = paused;
     if (!resumed || m->paused)
-        return; /* its jobs continue when the machine resumes */
+        return; /* the executor's jobs continue when the machine resumes */
     m->job_due = false;
     rearm_jobs(m);
 }

@@ -1,6 +1,6 @@
 /*
- * Mapped files of the simulated disk: kvi_os_map_ops of os/fs.h, as harsh as mmap(2) and madvise(2)
- * allow.
+ * Mapped files of the simulated disk: kvi_os_map_ops of os/fs.h, with the worst behaviour that
+ * mmap(2) and madvise(2) allow.
  *
  * 1. Mapping and populating fail at random, even without injected faults. Populating and storing
  *    count as calls that write.
@@ -18,7 +18,7 @@
 
 #define REFUSAL_PPM 100000u
 #define PIECES      3u   /* pieces into which a store to a mapping is split */
-#define UNASKED     0xdb /* fills the bytes of a mapping that were not asked for */
+#define UNASKED     0xdb /* fills the bytes of a mapping that the reader has not requested */
 
 static kvi_sim_file_handle *handle_of(kvi_os_file *f)
 {
@@ -92,7 +92,8 @@ bool kvi_sim_map_populate(kvi_os_file *f, uint64_t offset, size_t len)
     return true;
 }
 
-/* Writes the pieces of a store, each with a probability of ppm. */
+/* Simulates a write through a memory mapping. Each piece of the data is written with a probability
+ * of ppm parts per million. */
 static int store_pieces(kvi_sim_file_handle *h, uint64_t offset, const uint8_t *data, size_t len,
                         uint32_t ppm)
 {

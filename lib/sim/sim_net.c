@@ -73,7 +73,7 @@ kvi_sim_parcel *kvi_sim_parcel_new(kvi_sim_net *net, unsigned from, const char *
     return p;
 }
 
-/** Schedules the arrival, and returns its time. */
+/** Schedules the arrival of the packet p, and returns the arrival time. */
 static uint64_t launch(kvi_sim_net *net, kvi_sim_parcel *p, bool urgent)
 {
     const kvi_sim_net_knobs *k = &net->knobs;
@@ -155,7 +155,8 @@ static void send_notice(const kvi_sim_endpoint *from, unsigned to, enum kvi_sim_
     kvi_sim_schedule(net->world, &p->event, net->world->now_ns + after_ns);
 }
 
-/** Sends a message whose connection has been set up, or has failed. */
+/** Continues to send a message that has waited for its connection, once the set-up has succeeded or
+ *  failed. */
 static void setup_ends(kvi_sim_event *event)
 {
     kvi_sim_parcel *p = KVI_CONTAINER_OF(event, kvi_sim_parcel, event);
@@ -169,7 +170,7 @@ static void setup_ends(kvi_sim_event *event)
     if (link->life == 0) {
         if (link->ready_ns != UINT64_MAX)
             send_notice(to, p->from, KVI_SIM_REFUSAL, cut ? KVI_SIM_NET_CONNECT_NS : 0);
-        link->ready_ns = UINT64_MAX; /* unusable until the refusal reaches the sender */
+        link->ready_ns = UINT64_MAX; /* the link is unusable until the refusal reaches the sender */
         lose(p);
         return;
     }

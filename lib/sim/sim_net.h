@@ -44,7 +44,7 @@
 
 typedef struct kvi_sim_net kvi_sim_net;
 
-/** Called for every sent message, before its faults are drawn. Must not send. */
+/** Called for every sent message, before random faults are chosen for it. Must not send. */
 typedef void kvi_sim_tap_fn(void *user, unsigned from, unsigned to, kvi_slice message);
 
 /** A message that a store has sent, and that is not lost so far. */
@@ -65,13 +65,14 @@ typedef struct kvi_sim_endpoint {
     unsigned index;
     char address[KVI_SIM_NET_ADDRESS_MAX + 1];
     kv_inbox *inbox; /* NULL: no store listens */
-    uint64_t life;   /* number of starts */
+    uint64_t life;   /* number of times that a store has started on this endpoint */
     kvi_list arrived;
     bool woken, blocked, paused;
-    uint8_t role;               /* KV_ROLE_… of its credential */
-    bool only_connects;         /* its last store did not listen */
-    bool reports;               /* reports failed sends; set before kvi_sim_net_transport() */
-    void (*notify)(void *user); /* called when there is a reason to step */
+    uint8_t role;       /* KV_ROLE_… of this endpoint's credential */
+    bool only_connects; /* the last store that used this endpoint did not listen for connections */
+    bool reports;       /* the transport reports failed sends; set before kvi_sim_net_transport() */
+    /* Called when the endpoint's store has work, and should be stepped. */
+    void (*notify)(void *user);
     void *user;
 } kvi_sim_endpoint;
 
@@ -87,7 +88,7 @@ struct kvi_sim_net {
     kvi_sim_net_knobs knobs;
     unsigned count;
     kvi_sim_endpoint *endpoints;
-    bool *cuts;            /* [from * count + to]: this direction is cut */
+    bool *cuts; /* cuts[from * count + to] is true if the link is cut in that direction */
     uint64_t *connections; /* [client * count + to]: serial number of the connection; 0: none */
     uint8_t injected_role; /* KV_ROLE_… of the messages of kvi_sim_net_inject() */
     bool like_tcp;         /* senders report resets and refusals; set before the stores start */
@@ -95,8 +96,8 @@ struct kvi_sim_net {
     kvi_sim_links links;
     kvi_list flying;
     uint64_t sent, lost;
-    uint64_t opened;      /* connections of clients */
-    uint64_t unconnected; /* sends to a running client by the name of no open connection */
+    uint64_t opened;      /* number of connections that clients have opened */
+    uint64_t unconnected; /* sends to a running client whose address named no open connection */
     kvi_sim_tap_fn *tap;
     void *tap_user;
     kvi_sim_flight_fn *watch; /* set by tests; NULL: none */

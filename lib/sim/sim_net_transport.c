@@ -60,7 +60,8 @@ static kvi_sim_endpoint *endpoint_at(const kvi_sim_endpoint *from, const char *a
     return at;
 }
 
-/** Finds the receiver of a send, and the serial number of the client's connection to use, or 0. */
+/** Finds the endpoint that receives messages for `address`. Sets *serial to the number of the
+ *  client connection to use; 0: none. */
 static int find_receiver(const kvi_sim_endpoint *e, const char *address, kvi_sim_endpoint **out,
                          uint64_t *serial)
 {
@@ -93,8 +94,8 @@ static int find_receiver(const kvi_sim_endpoint *e, const char *address, kvi_sim
     return KV_OK;
 }
 
-/** Reports that the endpoint cannot connect to an address, if it reports failed sends. `to` is NULL
- *  if the address leads nowhere. */
+/** Reports that the endpoint cannot connect to an address, if the endpoint is set to report failed
+ *  sends. `to` is NULL if the address leads nowhere. */
 static void report_failure(const kvi_sim_endpoint *e, const char *address,
                            const kvi_sim_endpoint *to)
 {
@@ -182,7 +183,7 @@ static void deliver_all(kvi_sim_endpoint *e)
             report_notice(e, p);
         if (p->content == KVI_SIM_MESSAGE &&
             kv_deliver(e->inbox, &from, p->bytes, p->len) == KV_EBUSY)
-            e->blocked = true; /* keep it first in the queue */
+            e->blocked = true; /* the refused message stays first in the queue */
         else
             kvi_sim_parcel_free(p);
     }

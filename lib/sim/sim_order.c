@@ -8,7 +8,7 @@
 #include "system/base/hash.h"
 
 #define VISITED_SLOTS_MIN 1024u
-#define VISITED_MAX       (1u << 20) /* visited configurations: 32 MiB */
+#define VISITED_MAX       (1u << 20) /* limit on remembered search states, which take 32 MiB */
 #define NONE              UINT32_MAX
 
 struct kvi_order_event {
@@ -21,11 +21,13 @@ struct kvi_order_event {
  *  the earliest end reads. OPTIONAL: any other operation; these are tried last. */
 enum choice { FORCED, URGENT, OPTIONAL };
 
-/** An ordered operation and what it replaced. */
+/** An operation that the search has linearized, and the previous state, which is needed to undo
+ *  it. */
 struct kvi_order_frame {
     uint32_t op;
     uint32_t value, version;
-    uint32_t named; /* the previous version of the context in its answer */
+    /* The version that the context in the operation's answer named before this step. */
+    uint32_t named;
     uint64_t fence;
     kvi_order_sum live;
     enum choice choice;
@@ -70,7 +72,8 @@ void kvi_order_deinit(kvi_order *o)
 
 enum part { PART_OP = 1, PART_VALUE, PART_CONTEXT, PART_LOW, PART_HIGH };
 
-/** Adds the hash of one part of a configuration to a sum by XOR, so a second call removes it. */
+/** Adds the hash of one part of a search state to `sum`. Uses XOR, so a second call removes the
+ *  part again. */
 static void toggle(kvi_order_sum *sum, enum part part, uint32_t number)
 {
     uint64_t x = kvi_mix64(((uint64_t)part << 32 | number) + UINT64_C(0x9e3779b97f4a7c15));
@@ -79,7 +82,8 @@ static void toggle(kvi_order_sum *sum, enum part part, uint32_t number)
     sum->b ^= kvi_mix64(x + UINT64_C(0x9e3779b97f4a7c15));
 }
 
-/** Returns the slot of a configuration, or the free slot for it. */
+/** Returns the hash table slot that holds the search state with this sum, or else the free slot
+ *  where that state belongs. */
 static kvi_order_sum *visited_slot(kvi_order_sum *slots, size_t count, kvi_order_sum sum)
 {
     size_t i = (size_t)sum.a & (count - 1);
@@ -108,7 +112,8 @@ static int visited_grow(kvi_order *o)
     return KV_OK;
 }
 
-/** Empties the table. A large one is replaced, because most histories need none. */
+/** Empties the hash table of visited search states, by replacing it with a small one. Most
+ *  histories need no large table. */
 static int visited_clear(kvi_order *o)
 {
     kvi_order_sum *small;
@@ -125,13 +130,15 @@ static int visited_clear(kvi_order *o)
     return KV_OK;
 }
 
-/** Records the current configuration. KVI_STALE: it was visited before. */
+/** Records the current state of the search as visited. Returns KVI_STALE if it was visited
+ *  before. */
 static int visit(kvi_order *o)
 {
     kvi_order_sum sum = {o->done.a ^ o->live.a, o->done.b ^ o->live.b}, *slot;
     bool needed = !o->unconditional || o->values[o->value].gets > 0;
 
-    /* All values that no answer depends on are the same state. */
+    /* If no remaining answer depends on the key's value, hash all values alike, so that they count
+     * as one search state. */
     toggle(&sum, PART_VALUE, needed ? o->value : NONE);
     if (o->lacks_sums && o->numeric) {
         toggle(&sum, PART_LOW, (uint32_t)o->number);
@@ -198,15 +205,16 @@ static int compare_events(const void *left, const void *right)
 }
 
 /** Returns whether op is a write with an unknown outcome on which no remaining answer depends. Such
- *  a write is never ordered (rule 4). */
+ *  a write is never placed in the linearization (sim_order.h, rule 4). */
 static bool is_superfluous(const kvi_order *o, const kvi_order_op *op)
 {
     return op->optional && o->unconditional && o->values[op->value].gets == 0;
 }
 
-/** Builds the list of begins and ends, sorted by time. Writes with an unknown outcome that no
- *  answer needs are omitted, because they would stay in the list until the search ends. So only
- *  concurrent operations have their begins before the first end. */
+/** Builds the list of the operations' begin and end events, sorted by time. Writes with an unknown
+ *  outcome that no answer needs are omitted, because they would stay in the list until the search
+ *  ends. So the begin events before the list's first end event all belong to concurrent
+ *  operations. */
 static void link_all(kvi_order *o)
 {
     uint32_t events = 0, last = head(o);
@@ -241,7 +249,7 @@ static bool matches(const kvi_order *o, const kvi_order_op *op)
     return !op->given || (c->absent ? absent : c->version == o->version);
 }
 
-/** Returns whether the write's condition or context may differ from the current version. */
+/** Returns whether the write's condition or context can fail against the key's current version. */
 static bool differs(const kvi_order *o, const kvi_order_op *op)
 {
     const kvi_order_context *c = &o->contexts[op->given];
@@ -255,20 +263,21 @@ static bool differs(const kvi_order *o, const kvi_order_op *op)
     return c->absent ? !absent : c->version && c->version != o->version;
 }
 
-/** Returns whether the context in the operation's answer names a version, and some write uses
- *  it. */
+/** Returns whether the context in the operation's answer names a version, and some write was given
+ *  that context. */
 static bool names_version(const kvi_order *o, const kvi_order_op *op)
 {
     return op->answer && op->value != KVI_ORDER_ABSENT && o->contexts[op->answer].users > 0;
 }
 
-/** Returns whether a write that is left may give the key this value. */
+/** Returns whether a write that the search has not ordered yet may give the key this value. */
 static bool may_be_written(const kvi_order *o, uint32_t value, bool numeric)
 {
     return o->values[value].writes > 0 || (numeric && o->lacks_sums);
 }
 
-/** Returns whether the addition can be made now. Without a value, the current number is 0. */
+/** Returns whether the counter addition can be applied to the key's current value. A key without a
+ *  value counts as 0. */
 static bool can_add(const kvi_order *o, const kvi_order_op *op)
 {
     return (o->numeric || o->value == KVI_ORDER_ABSENT) &&
@@ -303,7 +312,7 @@ static bool fits_write(const kvi_order *o, const kvi_order_op *op)
     return matches(o, op);
 }
 
-/** Returns whether the operation can be the next one. */
+/** Returns whether the operation can come next in the linearization. */
 static bool fits(const kvi_order *o, const kvi_order_op *op)
 {
     if (op->kind == KVI_ORDER_GET)
@@ -313,8 +322,9 @@ static bool fits(const kvi_order *o, const kvi_order_op *op)
     return op->adds ? matches(o, op) && !can_add(o, op) : differs(o, op);
 }
 
-/** Returns the list node of the earliest end of an unordered operation, or the head. The operations
- *  that begin before it can be ordered next. */
+/** Among the operations that are not ordered yet, finds the one that ends first. Returns the list
+ *  node of its end, or the list's head if there is none. The operations that begin before that node
+ *  can be ordered next. */
 static uint32_t find_barrier(kvi_order *o)
 {
     uint32_t node = o->next[head(o)];
@@ -324,7 +334,7 @@ static uint32_t find_barrier(kvi_order *o)
     return node;
 }
 
-/** Orders operation i next. */
+/** Appends operation i to the linearization that is being built. */
 static void linearize(kvi_order *o, uint32_t i, enum choice choice)
 {
     const kvi_order_op *op = &o->ops[i];
@@ -383,18 +393,21 @@ static kvi_order_frame undo(kvi_order *o)
 
 /* --- the search ----------------------------------------------------------------------------- */
 
-/** Returns whether the operation changes nothing, and may as well come now as later. */
+/** Returns whether the operation changes nothing, so that it can be linearized now without ruling
+ *  out any order. */
 static bool can_come_now(const kvi_order *o, const kvi_order_op *op)
 {
     if (op->kind == KVI_ORDER_WRITE)
         return false;
-    /* The context of a get may name a later version with an equal value. */
+    /* A get may have to wait although its value matches: its context may name a later version with
+     * an equal value. */
     return !names_version(o, op) || o->contexts[op->answer].version == o->version ||
            !may_be_written(o, op->value, op->numeric);
 }
 
-/** Orders all operations that change nothing and whose answers match the state (rule 1). Returns
- *  the list node of the earliest end that is left, or the head. */
+/** Linearizes all operations that change nothing and whose answers match the current state (rule
+ *  1). Returns the list node for the end of the remaining operation that ends first, or the list's
+ *  head if there is none. */
 static uint32_t linearize_reads(kvi_order *o)
 {
     uint32_t node = o->next[head(o)];
@@ -409,11 +422,13 @@ static uint32_t linearize_reads(kvi_order *o)
     return node;
 }
 
-/** Orders a write next if no get needs the current value, and all gets of the write's value can
- *  follow at once (rule 3). Returns whether it has found one. */
+/** If no get needs the current value, looks for a write such that all gets of its value can
+ *  directly follow it, and linearizes that write next (rule 3). Returns whether it has found such a
+ *  write. */
 static bool linearize_block(kvi_order *o, uint32_t barrier)
 {
-    uint64_t until = KVI_ORDER_NO_END; /* a later write would rule out a needed uncertain one */
+    /* A write that begins after this would rule out an uncertain write that is needed. */
+    uint64_t until = KVI_ORDER_NO_END;
 
     if (!o->unconditional || o->values[o->value].gets > 0 || barrier == head(o))
         return false;
@@ -465,20 +480,21 @@ static bool has_substitute(kvi_order *o, uint32_t i, uint32_t barrier)
     return false;
 }
 
-/** Returns whether the operation is a choice of this kind. */
+/** Returns whether operation i is a candidate of the kind `choice` for the next place in the
+ *  order. */
 static bool is_choice(kvi_order *o, uint32_t i, uint32_t barrier, enum choice choice)
 {
     const kvi_order_op *op = &o->ops[i], *first = &o->ops[barrier / 2];
-    /* An operation is urgent if it has the earliest end, or if the operation with the earliest end
-     * is a get of its value. */
+    /* `first` is the operation that ends earliest. An operation is urgent if it is `first`, or if
+     * `first` is a get that returned its value. */
     bool urgent = op == first || (first->kind == KVI_ORDER_GET && op->value == first->value);
 
     return urgent == (choice == URGENT) && fits(o, op) && !has_substitute(o, i, barrier);
 }
 
-/** Orders the next operation that leads to a configuration that was not visited yet. The search for
- *  it begins at list node `node`, with the candidates of kind `choice`. The list must still contain
- *  the end of some operation. KVI_AGAIN: there is no such operation. */
+/** Appends to the linearization the next operation that leads to a search state not visited yet.
+ *  The search for that operation begins at list node `node`, with the candidates of kind `choice`.
+ *  The list must still contain the end of some operation. KVI_AGAIN: there is no such operation. */
 static int branch(kvi_order *o, uint32_t node, enum choice choice)
 {
     uint32_t barrier = find_barrier(o);
@@ -543,12 +559,13 @@ static void prepare(kvi_order *o)
 /** Goes through the tree of choices, depth first. */
 static int search(kvi_order *o, uint64_t steps_max)
 {
-    kvi_order_frame last = {.choice = FORCED}; /* the choice to replace by another */
+    /* After backtracking: the undone choice, for which an alternative is tried. */
+    kvi_order_frame last = {.choice = FORCED};
 
     while (o->left > 0) {
         int err;
 
-        if (last.choice == FORCED) { /* not backtracking: the configuration is new */
+        if (last.choice == FORCED) { /* not backtracking: the search has reached a new state */
             while (linearize_block(o, linearize_reads(o)) && o->steps < steps_max)
                 ;
             if (o->left == 0)

@@ -40,26 +40,33 @@
 
 #include "system/base/mem.h"
 
-#define KVI_ORDER_ABSENT  0u         /* instead of a value: the key has none */
-#define KVI_ORDER_PRESENT UINT32_MAX /* instead of the value of a get: any */
+#define KVI_ORDER_ABSENT  0u /* a special value id: the key has no value */
+/* As the value of a get: the key has some value, no matter which. */
+#define KVI_ORDER_PRESENT UINT32_MAX
 #define KVI_ORDER_NO_END  UINT64_MAX
 
 enum kvi_order_kind {
-    KVI_ORDER_GET,    /* a get, or a refused write that has returned the current value */
-    KVI_ORDER_WRITE,  /* a put or an addition; with the value KVI_ORDER_ABSENT, a delete */
-    KVI_ORDER_REFUSED /* a write whose condition or context did not match; with `adds`: KV_ERANGE */
+    KVI_ORDER_GET,   /* a get, or a refused write that has returned the current value */
+    KVI_ORDER_WRITE, /* a put or an addition; with the value KVI_ORDER_ABSENT, a delete */
+    /* A write whose condition or context did not match, or an addition that got KV_ERANGE. */
+    KVI_ORDER_REFUSED
 };
 
 typedef struct kvi_order_op {
     uint64_t begin, end;
-    uint64_t given_up;     /* when an optional write returned; 0: no later write fences it */
-    int64_t number, delta; /* the value as a number, if `numeric`; what is added, if `adds` */
-    uint32_t value;  /* id of the value returned or written; an unknown sum has an id of its own */
-    uint32_t base;   /* of an addition with a known sum: the value that it has added to */
-    uint32_t given;  /* context that the write was given; 0: none */
-    uint32_t answer; /* context in the answer; 0: none */
-    uint32_t source; /* the caller's number for the operation */
-    uint8_t kind;    /* KVI_ORDER_GET … */
+    /* When a write with an unknown outcome returned; 0: it may take effect even after later
+     * writes. */
+    uint64_t given_up;
+    /* `number` is the value, if `numeric` is set; `delta` is the amount added, if `adds` is set. */
+    int64_t number, delta;
+    /* Id of the value returned or written; an addition with an unknown result gets an id that no
+     * known value has. */
+    uint32_t value;
+    uint32_t base;     /* for an addition whose result is known: the value before the addition */
+    uint32_t given;    /* context that the write was given; 0: none */
+    uint32_t answer;   /* the causal context that the operation returned; 0: none */
+    uint32_t source;   /* the caller's number for the operation */
+    uint8_t kind;      /* KVI_ORDER_GET … */
     uint8_t condition; /* KV_IF_… */
     bool optional;     /* a write that may never take effect; its end is KVI_ORDER_NO_END */
     bool numeric;      /* the value is known, and is a number */
@@ -75,17 +82,19 @@ typedef struct kvi_order_sum {
     uint64_t a, b;
 } kvi_order_sum;
 
-/** What the search knows of a value. */
+/** What the search knows about one value of the key. */
 typedef struct kvi_order_value {
-    uint32_t gets, writes; /* unordered gets and writes of this value */
-    uint64_t last_get;     /* the latest begin of its gets */
+    uint32_t gets, writes; /* gets and writes of this value that the search has not ordered yet */
+    uint64_t last_get;     /* the latest start time among the gets of this value */
 } kvi_order_value;
 
-/** What the search knows of a context. */
+/** What the linearizability search knows about one context, the token that names a version of the
+ *  key. */
 typedef struct kvi_order_context {
-    uint32_t users;   /* writes that were given it */
-    uint32_t version; /* position in the order of the write that it names; 0: unknown yet */
-    bool absent;      /* answered when the key had no value */
+    uint32_t users; /* number of writes that were given this context */
+    /* Linearization position of the write that this context names; 0: not known yet. */
+    uint32_t version;
+    bool absent; /* the context was returned when the key had no value */
 } kvi_order_context;
 
 typedef struct kvi_order_frame kvi_order_frame;
@@ -96,9 +105,11 @@ typedef struct kvi_order {
     kvi_order_value *values;
     kvi_order_context *contexts;
     kvi_order_event *events; /* begins and ends, for sorting */
-    uint32_t *next, *prev;   /* lists of the begins (2i), the ends (2i + 1) and the head */
-    kvi_order_frame *frames; /* the ordered operations */
-    kvi_order_sum *visited;  /* a hash table of visited configurations; all 0: free */
+    /* Links of the event list: index 2i is the begin of operation i, and 2i + 1 its end; the list's
+     * head has an index too. */
+    uint32_t *next, *prev;
+    kvi_order_frame *frames; /* a stack of the operations that the search has ordered so far */
+    kvi_order_sum *visited;  /* a hash table of visited search states; an all-zero slot is free */
     size_t visited_count, visited_slots;
     uint64_t steps; /* candidates that were tried as the next operation */
 
@@ -106,24 +117,25 @@ typedef struct kvi_order {
     const kvi_order_op *ops;
     uint32_t count, depth;
     uint32_t left;      /* operations that must still be ordered */
-    bool unconditional; /* answers depend on values only */
-    bool lacks_sums;    /* some sums are not known */
+    bool unconditional; /* no conditions, contexts or additions: only values matter */
+    bool lacks_sums;    /* the results of some additions are not known */
     uint32_t value, version;
-    bool numeric; /* the value is `number` */
+    bool numeric; /* the key's current value is a number, which is in `number` */
     int64_t number;
-    uint64_t fence; /* the latest begin of the ordered writes that are not optional */
+    uint64_t fence; /* the latest start time among the non-optional writes linearized so far */
     kvi_order_sum done, live;
 } kvi_order;
 
-/** Prepares for histories of up to `ops` operations, whose values and contexts are below these
- *  numbers. KV_ENOMEM; call deinit in any case. */
+/** Prepares for histories of up to `ops` operations, whose ids of values and of contexts are below
+ *  `values` and `contexts`. KV_ENOMEM; call deinit in any case. */
 int kvi_order_init(kvi_order *o, const kvi_mem *mem, uint32_t ops, uint32_t values,
                    uint32_t contexts) KVI_NODISCARD;
 void kvi_order_deinit(kvi_order *o);
 
-/** Searches for an order of ops. The key has no value at first. KV_OK: there is one. KV_ECONFLICT:
- *  there is none. KV_EUNCERTAIN: not decided after about steps_max steps, or with a million visited
- *  configurations. KV_ENOMEM. Sets no error detail; o->steps is the number of steps. */
+/** Searches for a linearization of ops. The key has no value at first. KV_OK: there is one.
+ *  KV_ECONFLICT: there is none. KV_EUNCERTAIN: not decided after about steps_max steps, or with a
+ *  million visited configurations. KV_ENOMEM. Sets no error detail; o->steps is the number of
+ *  steps. */
 int kvi_order_search(kvi_order *o, const kvi_order_op *ops, uint32_t count, uint64_t steps_max)
     KVI_NODISCARD;
 

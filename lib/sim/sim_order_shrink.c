@@ -16,7 +16,7 @@
 #include "sim/sim_order.h"
 
 #define STEPS_MAX UINT64_C(30000000) /* limit of the steps of all searches together */
-#define STEPS_OP  200u /* steps of one search for each operation; a harder trial is given up */
+#define STEPS_OP  200u /* steps that a search may take per operation before it is given up */
 
 typedef struct shrinker {
     kvi_order *o;
@@ -24,10 +24,13 @@ typedef struct shrinker {
     uint32_t count, trial_count;
     bool *out; /* for each operation: it is left out of the trial */
     uint64_t steps;
-    /* Counts of the trial's operations whose answers depend on more than one value or context:
-     * those that were refused, and those that need only some value. */
+    /* Counts of the trial's operations whose answers are not tied to one value or context.
+     * `refused` counts the refused writes, and `present` the operations that only need the key to
+     * have some value. */
     uint32_t refused, present;
-    uint32_t numeric; /* operations that need a number, which any unknown sum may supply */
+    /* Operations that need a numeric value, which any addition with an unknown result may
+     * supply. */
+    uint32_t numeric;
 } shrinker;
 
 /** Replaces the operations by the smaller trial set, if that cannot be linearized either. */
@@ -55,7 +58,7 @@ static int compare_times(const void *left, const void *right)
     return (*a > *b) - (*a < *b);
 }
 
-/** Makes the trial the history up to this time. */
+/** Sets the trial history to the operations up to the time `until`. */
 static void cut(shrinker *sh, uint64_t until)
 {
     sh->trial_count = 0;
@@ -72,7 +75,8 @@ static void cut(shrinker *sh, uint64_t until)
     }
 }
 
-/** Drops all that follows the first answer without an explanation. ends: memory for count times. */
+/** Drops all operations after the first answer that no valid order explains. `ends` is scratch
+ *  space for sh->count times. */
 static void drop_end(shrinker *sh, uint64_t *ends)
 {
     size_t low = 0, high = sh->count;
@@ -93,7 +97,7 @@ static void drop_end(shrinker *sh, uint64_t *ends)
 
 /* --- parts of it ------------------------------------------------------------------------------ */
 
-/** Counts what the operation's answer depends on. */
+/** Adds the values and contexts that op's result depends on to the shrinker's counts. */
 static void count_needs(shrinker *sh, const kvi_order_op *op)
 {
     kvi_order_value *absent = &sh->o->values[KVI_ORDER_ABSENT];
@@ -119,8 +123,8 @@ static void count_needs(shrinker *sh, const kvi_order_op *op)
     }
 }
 
-/** Returns whether an operation of the trial set depends on operation i. If several operations have
- *  returned the same context, only the first of them is needed. */
+/** Returns whether any operation of the reduced history that is being tried depends on operation i.
+ *  If several operations have returned the same context, only the first of them is needed. */
 static bool is_needed(const shrinker *sh, uint32_t i)
 {
     const kvi_order_op *op = &sh->ops[i];
@@ -134,9 +138,9 @@ static bool is_needed(const shrinker *sh, uint32_t i)
                                            (op->value != KVI_ORDER_ABSENT && sh->present > 0));
 }
 
-/** Counts what the answers of the trial depend on. The counts are kept in the tables of the search;
- *  that is safe because each search fills them again. Here the `version` of a context is the first
- *  operation that has returned the context. */
+/** Counts the values and contexts on which the answers in the trial history depend. The counts are
+ *  kept in the tables of the search; that is safe because each search fills them again. Here the
+ *  `version` of a context is the first operation that has returned the context. */
 static void count_all_needs(shrinker *sh)
 {
     static const kvi_order_context unused = {0, UINT32_MAX, false};
@@ -162,7 +166,7 @@ static void count_all_needs(shrinker *sh)
             count_needs(sh, &sh->ops[i]);
 }
 
-/** Leaves out those of the operations from, from + 1 … to - 1 that no other depends on. */
+/** Removes each operation with an index in [from, to) on which no other operation depends. */
 static bool leave_out(shrinker *sh, uint32_t from, uint32_t to)
 {
     bool again = true;
@@ -187,8 +191,8 @@ static bool leave_out(shrinker *sh, uint32_t from, uint32_t to)
     return sh->trial_count < sh->count && accept(sh);
 }
 
-/** Takes the successful writes among these operations as unconditional. That can only remove
- *  reasons for a failure. */
+/** Treats the successful writes among these operations as unconditional. That cannot make a valid
+ *  history fail the check. */
 static void lift_conditions(shrinker *sh, uint32_t from, uint32_t to)
 {
     bool changed = false;
@@ -207,7 +211,8 @@ static void lift_conditions(shrinker *sh, uint32_t from, uint32_t to)
         (void)accept(sh);
 }
 
-/** Tries all parts of this size. Returns whether one could be left out. */
+/** Tries to shrink the history by leaving out each run of `size` operations. Returns whether any
+ *  run could be left out. */
 static bool leave_out_parts(shrinker *sh, uint32_t size)
 {
     bool any = false;

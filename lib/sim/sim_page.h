@@ -17,10 +17,11 @@ typedef struct kvi_sim_page {
     uint8_t bytes[KVI_SIM_PAGE];
 } kvi_sim_page;
 
-/** Replaces the reference at *at by one to page. Either may be NULL. */
+/** Replaces the reference at *at by a reference to `page`. Both *at and `page` may be NULL. */
 void kvi_sim_page_replace(kvi_sim_page **at, kvi_sim_page *page, const kvi_mem *mem);
 
-/** Makes *at a page without other references, with the same contents. KV_OK or KV_ENOMEM. */
+/** Makes the page *at unshared, by copying it if it has other references. If *at is NULL, creates a
+ *  page of zeros. KV_OK or KV_ENOMEM. */
 int kvi_sim_page_own(kvi_sim_page **at, const kvi_mem *mem) KVI_NODISCARD;
 
 #endif

@@ -32,7 +32,8 @@ uint64_t kvi_sim_rng_below(kvi_sim_rng *r, uint64_t n);
 /** Returns true with this probability. KVI_SIM_ALWAYS_PPM and above: always. */
 bool kvi_sim_rng_chance(kvi_sim_rng *r, uint32_t ppm);
 
-/** The randomness interface. If fail is not KV_OK, reading random bytes fails with it. */
+/** The simulator's source of random bytes. If `fail` is not KV_OK, reading random bytes fails with
+ *  that error. */
 typedef struct kvi_sim_rand {
     kvi_os_rand base;
     kvi_sim_rng rng;

@@ -1,6 +1,7 @@
 /*
- * Routing in a simulated network, apart from partitions: directions in which large messages do not
- * get through, and addresses that lead to another machine, as outdated host names do.
+ * Simulates two routing faults other than network partitions. First, large messages may not get
+ * through in one direction. Second, an address may lead to another machine, as an outdated host
+ * name does.
  *
  * 1. An address leads to the machine that listens there, unless it was redirected for the sender.
  * 2. Of several machines with the same address, at most one listens there. If none does, the
@@ -42,7 +43,7 @@ int kvi_sim_routes_redirect(kvi_sim_routes *p, uint32_t from, const char *addres
     KVI_NODISCARD;
 /** Ends the redirection of the address for this sender. */
 void kvi_sim_routes_end_redirect(kvi_sim_routes *p, uint32_t from, const char *address);
-/** Returns the redirection; NULL: there is none. */
+/** Returns the redirection of `address` for the sender `from`, or NULL if there is none. */
 const kvi_sim_redirect *kvi_sim_routes_find(const kvi_sim_routes *p, uint32_t from,
                                             const char *address);
 

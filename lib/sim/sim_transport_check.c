@@ -18,28 +18,18 @@ static const struct clause {
     const char *name;
     int (*holds)(kvi_tcheck *c);
 } clauses[] = {
-    {"fields", kvi_tcheck_fields}, /* before any function of the transport is called */
-    {"start", kvi_tcheck_starting},
-    {"content", kvi_tcheck_content},
-    {"parts", kvi_tcheck_parts},
-    {"borrowing", kvi_tcheck_borrowing},
-    {"oneself", kvi_tcheck_loopback},
-    {"sender", kvi_tcheck_sender},
-    {"unreachable", kvi_tcheck_unreachable},
-    {"reroute", kvi_tcheck_reroute},
-    {"flush", kvi_tcheck_batch},
-    {"send returns", kvi_tcheck_flood},
-    {"wake", kvi_tcheck_wake},
-    {"time-out", kvi_tcheck_timeout},
-    {"message ends wait", kvi_tcheck_arrival},
-    {"pollfd and next", kvi_tcheck_pollfd},
-    {"pollfd and backlog", kvi_tcheck_backlog},
-    {"busy and resume", kvi_tcheck_busy},
-    {"stop", kvi_tcheck_stopping},
-    {"start again", kvi_tcheck_restart},
-    {"answers", kvi_tcheck_answers},
-    {"threads", kvi_tcheck_threads},
-    {"inside step", kvi_tcheck_inside},
+    /* Must be first, before any function of the transport is called. */
+    {"fields", kvi_tcheck_fields},          {"start", kvi_tcheck_starting},
+    {"content", kvi_tcheck_content},        {"parts", kvi_tcheck_parts},
+    {"borrowing", kvi_tcheck_borrowing},    {"oneself", kvi_tcheck_loopback},
+    {"sender", kvi_tcheck_sender},          {"unreachable", kvi_tcheck_unreachable},
+    {"reroute", kvi_tcheck_reroute},        {"flush", kvi_tcheck_batch},
+    {"send returns", kvi_tcheck_flood},     {"wake", kvi_tcheck_wake},
+    {"time-out", kvi_tcheck_timeout},       {"message ends wait", kvi_tcheck_arrival},
+    {"pollfd and next", kvi_tcheck_pollfd}, {"pollfd and backlog", kvi_tcheck_backlog},
+    {"busy and resume", kvi_tcheck_busy},   {"stop", kvi_tcheck_stopping},
+    {"start again", kvi_tcheck_restart},    {"answers", kvi_tcheck_answers},
+    {"threads", kvi_tcheck_threads},        {"inside step", kvi_tcheck_inside},
 };
 
 #define CLAUSES (sizeof clauses / sizeof clauses[0])
@@ -148,7 +138,8 @@ static int allocate_buffers(kvi_tcheck *c)
 /* Runs one check and reports the result. */
 static bool judge(kvi_tcheck *c, const struct clause *clause)
 {
-    /* The clauses about the fields and about start must run before the endpoints are started. */
+    /* The checks of the transport's fields and of its start function must run before the endpoints
+     * are started. */
     bool early = clause->holds == kvi_tcheck_fields || clause->holds == kvi_tcheck_starting;
     int passed = 1;
 

@@ -26,12 +26,13 @@
 
 #define KVI_TCHECK_ENDPOINTS   KV_TRANSPORT_CHECK_ENDPOINTS
 #define KVI_TCHECK_PARTS       64u
-#define KVI_TCHECK_IDS         16384u /* limit of messages in a clause */
+#define KVI_TCHECK_IDS         16384u /* most messages in the check of one contract clause */
 /** Larger messages are not tried, whatever max_message is. */
 #define KVI_TCHECK_LARGEST     ((size_t)16 << 20)
 #define KVI_TCHECK_ADDRESS     256u
 #define KVI_TCHECK_DETAIL      256u
-/** A check fails from this number of slow sends; fewer may be due to a busy machine. */
+/** A check fails if at least this many sends are slow. Fewer slow sends may be due to a busy
+ *  machine. */
 #define KVI_TCHECK_SLOW_SENDS  3u
 #define KVI_TCHECK_HEADER      8u /* messages of at least this length have an id */
 #define KVI_TCHECK_NS(ms)      ((uint64_t)(ms)*KVI_MS_NS)
@@ -43,24 +44,27 @@ typedef struct kvi_tcheck kvi_tcheck;
 typedef struct kvi_tcheck_inbox {
     struct kv_inbox base;
     kvi_tcheck *check;
-    bool stepped; /* the transport has a step function, so it must deliver from inside it */
+    /* The transport has a step function, so it must deliver messages inside that function. */
+    bool stepped;
 
     kvi_os_mutex lock; /* protects all fields below */
-    bool open;         /* true between start and stop */
+    bool open;         /* true between the transport's start() and stop() */
     bool in_step;
-    int refuse;                    /* refuse messages of this endpoint with KV_EBUSY; -1: of none */
-    unsigned refused;              /* number of refused messages */
-    uint32_t first_refused;        /* id of the first refused message */
+    int refuse;             /* the endpoint whose messages are refused with KV_EBUSY; -1: none */
+    unsigned refused;       /* number of refused messages */
+    uint32_t first_refused; /* id of the first refused message */
     char from[KVI_TCHECK_ADDRESS]; /* sender of the last message; empty: unknown */
-    /* By endpoint: sender name of its newest message. */
+    /* For each sending endpoint, the sender name that came with its newest message. */
     char names[KVI_TCHECK_ENDPOINTS][KVI_TCHECK_ADDRESS];
     uint32_t newest[KVI_TCHECK_ENDPOINTS]; /* by endpoint: id of its newest message */
-    /** Messages that were damaged, came after stop, or came outside step. */
+    /** Numbers of messages that were damaged, arrived after the transport's stop(), or arrived
+     *  outside a call of its step(). */
     unsigned damaged, late, outside;
-    char fault[KVI_TCHECK_DETAIL];        /* describes the first damaged message */
-    bool small[KVI_TCHECK_HEADER];        /* received messages without an id, by length */
-    uint32_t first_id;                    /* first id of the current clause */
-    bool seen[KVI_TCHECK_IDS];            /* received messages by id, relative to first_id */
+    char fault[KVI_TCHECK_DETAIL]; /* describes the first damaged message */
+    /* small[n]: a message of n bytes, too short to have an id, was received. */
+    bool small[KVI_TCHECK_HEADER];
+    uint32_t first_id;         /* first message id of the contract clause being checked */
+    bool seen[KVI_TCHECK_IDS]; /* whether each message was received, indexed by id - first_id */
     unsigned count[KVI_TCHECK_ENDPOINTS]; /* number of intact messages with an id, by sender */
 } kvi_tcheck_inbox;
 
@@ -70,8 +74,8 @@ typedef struct kvi_tcheck_endpoint {
     kvi_tcheck_inbox inbox;
     bool made, started;
 
-    /* Memory that send borrows. */
-    uint8_t *buffer; /* check->largest bytes */
+    /* Buffers that are passed to the transport's send(). */
+    uint8_t *buffer; /* its size is check->largest bytes */
     kv_slice parts[KVI_TCHECK_PARTS];
     char address[KVI_TCHECK_ADDRESS];
 
@@ -98,7 +102,7 @@ typedef struct kvi_tcheck_message {
     const char *address;
     uint32_t id; /* used if len is at least KVI_TCHECK_HEADER */
     size_t len;
-    size_t parts;   /* number of parts; 0: one */
+    size_t parts;   /* number of parts in which the message is passed to send(); 0 means 1 */
     int urgency;    /* KV_SEND_NORMAL, KV_SEND_URGENT */
     bool scramble;  /* overwrite the borrowed memory as soon as send has returned */
     bool unflushed; /* the caller calls kvi_tcheck_flush() */
@@ -112,7 +116,7 @@ void kvi_tcheck_inbox_deinit(kvi_tcheck_inbox *in);
 /** Generates a message of len bytes in out. */
 void kvi_tcheck_generate(uint8_t *out, unsigned from, uint32_t id, size_t len);
 
-/** Prepares the inbox for a new clause, whose message ids start at first_id. */
+/** Prepares the inbox for a new clause (one check), whose message ids start at first_id. */
 void kvi_tcheck_inbox_begin(kvi_tcheck_inbox *in, uint32_t first_id);
 
 void kvi_tcheck_inbox_set_open(kvi_tcheck_inbox *in, bool open);
@@ -122,26 +126,27 @@ void kvi_tcheck_inbox_refuse(kvi_tcheck_inbox *in, int from);
 
 bool kvi_tcheck_inbox_has(kvi_tcheck_inbox *in, uint32_t id, size_t len);
 unsigned kvi_tcheck_inbox_refused(kvi_tcheck_inbox *in, uint32_t *first);
-/** Returns the number of messages with an id from this sender. */
+/** Returns the number of messages from this sender that were long enough to carry an id. */
 unsigned kvi_tcheck_inbox_count(kvi_tcheck_inbox *in, unsigned from);
 /** Copies the address of the last sender to out, which has KVI_TCHECK_ADDRESS bytes. */
 void kvi_tcheck_inbox_from(kvi_tcheck_inbox *in, char *out);
-/** Like kvi_tcheck_inbox_from(), for the newest message of one endpoint. */
+/** Copies to `out` the sender name of the newest message from the endpoint `from`. */
 void kvi_tcheck_inbox_name_of(kvi_tcheck_inbox *in, unsigned from, char *out);
 
 /* --- Helpers for clauses (sim_transport_check_util.c) ----------------------------------------- */
 
-/** Starts a clause (one check): clears the results of earlier clauses. */
+/** Starts a clause: clears the results of earlier clauses. */
 void kvi_tcheck_begin(kvi_tcheck *c);
 
-/** Records why the clause fails, and returns 0. */
+/** Records why the current clause fails, and returns 0. */
 int kvi_tcheck_fail(kvi_tcheck *c, const char *fmt, ...) KVI_PRINTF(2, 3);
 
 uint64_t kvi_tcheck_now(void);
 uint64_t kvi_tcheck_patience_ns(const kvi_tcheck *c);
 uint64_t kvi_tcheck_slack_ns(const kvi_tcheck *c);
 
-/** Starts endpoint i at address; NULL: as a client. Returns the result of the transport. */
+/** Starts endpoint i at `address`, or as a client if `address` is NULL. Returns the result of the
+ *  transport. */
 int kvi_tcheck_start(kvi_tcheck *c, unsigned i, const char *address) KVI_NODISCARD;
 void kvi_tcheck_stop(kvi_tcheck *c, unsigned i);
 /** Starts all stopped endpoints at their configured addresses. On failure returns 0, with the

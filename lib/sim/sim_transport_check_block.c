@@ -19,8 +19,8 @@ static uint64_t long_wait_ns(const kvi_tcheck *c)
     return 4 * kvi_tcheck_slack_ns(c);
 }
 
-/* Steps endpoint 0 until TIMEOUT_MS have passed. Returns the number of steps. *answer: the last
- * result other than KV_OK. */
+/* Steps endpoint 0 until TIMEOUT_MS have passed. Returns the number of steps. Sets *answer to the
+ * last result of a step that was not KV_OK. */
 static unsigned wait_it_out(kvi_tcheck *c, uint64_t *took_ns, int *answer)
 {
     uint64_t begin = kvi_tcheck_now(), passed = 0;
@@ -38,7 +38,8 @@ static unsigned wait_it_out(kvi_tcheck *c, uint64_t *took_ns, int *answer)
     return steps;
 }
 
-/** A step blocks for about its timeout, not at all if that is 0, and then returns KV_OK. */
+/** Checks that the transport's step() blocks for about its timeout and then returns KV_OK. With a
+ *  timeout of 0, step() must not block. */
 int kvi_tcheck_timeout(kvi_tcheck *c)
 {
     uint64_t took_ns = 0;
@@ -73,8 +74,8 @@ int kvi_tcheck_timeout(kvi_tcheck *c)
 
 /* --- Wake ------------------------------------------------------------------------------------- */
 
-/* Wakes endpoint 0 after a moment. For a step without timeout it repeats the wake until the step
- * has ended, so that the check itself never hangs. */
+/* The state of a thread that wakes endpoint 0 after a moment. If the step has no timeout, the
+ * thread repeats the wake-up until the step has ended, so that the check itself never hangs. */
 typedef struct waker {
     kvi_tcheck *check;
     kvi_os_notifier done;
@@ -94,7 +95,7 @@ static void wake_later(void *user)
 }
 
 /* Measures how long a step of endpoint 0 takes if another thread calls wake. The step may return
- * early without a reason, but not repeatedly. */
+ * early spuriously, but not again and again. */
 static int woken_step(kvi_tcheck *c, uint64_t timeout_ns, uint64_t *took_ns)
 {
     waker w = {.check = c, .again = timeout_ns == UINT64_MAX};
@@ -115,7 +116,7 @@ static int woken_step(kvi_tcheck *c, uint64_t timeout_ns, uint64_t *took_ns)
         kvi_os_thread_join(&thread);
     }
     kvi_os_notifier_close(&w.done);
-    (void)kvi_tcheck_step(c, 0, 0); /* consumes a wake that came late */
+    (void)kvi_tcheck_step(c, 0, 0); /* consumes a wakeup that arrived late */
     if (steps == STEPS_MAX)
         return kvi_tcheck_fail(c, "a step that may block%s returns at once, repeatedly",
                                w.again ? " without a timeout" : "");
@@ -139,7 +140,7 @@ static int wake_before(kvi_tcheck *c)
     return kvi_tcheck_fail(c, "a step that starts after a wake still blocks");
 }
 
-/** A wake ends the current step, or the next one if none is blocking. */
+/** Checks that a wake-up ends the transport's current step, or the next one if none is blocking. */
 int kvi_tcheck_wake(kvi_tcheck *c)
 {
     const uint64_t timeouts[] = {long_wait_ns(c), UINT64_MAX};
@@ -164,7 +165,7 @@ int kvi_tcheck_wake(kvi_tcheck *c)
 
 /* --- Messages --------------------------------------------------------------------------------- */
 
-/* Sends to endpoint 0 from endpoint 1, which runs on this thread meanwhile. */
+/* The state of a thread that runs endpoint 1, and sends from there to endpoint 0. */
 typedef struct sender {
     kvi_tcheck *check;
     kvi_os_notifier done;
@@ -211,7 +212,7 @@ static int await_message(kvi_tcheck *c, uint64_t *took_ns)
     return err ? kvi_tcheck_fail(c, "cannot start a thread") : 1;
 }
 
-/** An arriving message ends a blocking step. */
+/** Checks that an arriving message ends a blocking call of the transport's step(). */
 int kvi_tcheck_arrival(kvi_tcheck *c)
 {
     uint64_t took_ns = 0;

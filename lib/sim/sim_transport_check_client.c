@@ -1,6 +1,6 @@
 /*
- * The clause of the transport check for clients that do not listen (KV_TRANSPORT_ANSWERS); see the
- * header for the contract. Endpoint 1 is the node, and the other two are its clients.
+ * The conformance check of transports for clients that do not listen (KV_TRANSPORT_ANSWERS); see
+ * the header for the contract. Endpoint 1 is the node, and the other two are its clients.
  */
 #include "sim/sim_transport_check.h"
 
@@ -9,8 +9,8 @@
 #define NODE 1u
 #define LEN  200u
 
-/* Starts an endpoint without an address, and lets it send. Returns in `name` what the node calls
- * it. */
+/* Starts an endpoint without an address, and lets it send. Sets `name` to the name by which the
+ * receiving node knows that endpoint. */
 static int connect_client(kvi_tcheck *c, unsigned client, char *name)
 {
     int err;
@@ -38,7 +38,7 @@ static int answer(kvi_tcheck *c, unsigned client, const char *name)
     return 1;
 }
 
-/* Stops a client, and waits until the node's sends to it fail. */
+/* Stops a client, and waits until sending from the node to that client fails. */
 static int disconnect(kvi_tcheck *c, unsigned client, const char *name)
 {
     kvi_tcheck_message letter = {
@@ -66,7 +66,8 @@ static int serve_clients(kvi_tcheck *c)
            answer(c, 2, second) && connect_client(c, 0, first) && answer(c, 0, first);
 }
 
-/** A node answers each client by its name, until that client has stopped. */
+/** Checks that a node can send answers to each client under that client's name, until the client
+ *  has stopped. */
 int kvi_tcheck_answers(kvi_tcheck *c)
 {
     int passed;
@@ -75,7 +76,8 @@ int kvi_tcheck_answers(kvi_tcheck *c)
         if (!(c->end[i].transport.flags & KV_TRANSPORT_ANSWERS))
             return KVI_TCHECK_NOT_APPLIES;
     passed = serve_clients(c);
-    kvi_tcheck_stop(c, 0); /* the next clause starts them at their addresses */
+    /* Stop the clients, so that the next check starts them at their listening addresses. */
+    kvi_tcheck_stop(c, 0);
     kvi_tcheck_stop(c, 2);
     return passed;
 }

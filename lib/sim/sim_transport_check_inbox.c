@@ -39,7 +39,7 @@ void kvi_tcheck_generate(uint8_t *out, unsigned from, uint32_t id, size_t len)
 
 /* The decoded header of a message, and whether its contents match. */
 typedef struct said {
-    unsigned from; /* KVI_TCHECK_ENDPOINTS: unknown */
+    unsigned from; /* the sender, or KVI_TCHECK_ENDPOINTS if it is unknown */
     uint32_t id;
     size_t wrong_at; /* index of the first wrong byte; len: there is none */
 } said;

@@ -11,9 +11,9 @@
 
 #define REFUSED_MAX 8u   /* messages that may still be delivered after a KV_EBUSY */
 #define THREADS_MS  300u /* the least time that the threads run */
-#define RESTART_MS  20u  /* time between restarts of the endpoint that restarts */
+#define RESTART_MS  20u  /* time between two restarts of the endpoint that keeps restarting */
 
-/** The fields of the struct are as kv_transport requires. */
+/** Checks that the fields of each endpoint's kv_transport are valid. */
 int kvi_tcheck_fields(kvi_tcheck *c)
 {
     for (unsigned i = 0; i < KVI_TCHECK_ENDPOINTS; i++) {
@@ -45,8 +45,8 @@ static int must_refuse(kvi_tcheck *c, unsigned i, const char *address, int want,
     return kvi_tcheck_fail(c, "start %s returned %d, not %d", why, err, want);
 }
 
-/** start refuses an address that is in use or invalid, and a second start. A refused start has no
- *  effect. */
+/** Checks that the transport's start function refuses an address that is in use or invalid, and a
+ *  second start. A refused start has no effect. */
 int kvi_tcheck_starting(kvi_tcheck *c)
 {
     const kv_transport_check_config *config = &c->config;
@@ -117,8 +117,8 @@ static int await_refused(kvi_tcheck *c, uint32_t id)
     return 1;
 }
 
-/** After a KV_EBUSY the transport stops reading from that peer only, until resume. Then it delivers
- *  the refused message. */
+/** Checks that when a delivery is refused with KV_EBUSY, the transport stops reading from that one
+ *  peer until resume() is called. It must then deliver the refused message. */
 int kvi_tcheck_busy(kvi_tcheck *c)
 {
     kv_transport *t = &c->end[1].transport;
@@ -157,7 +157,8 @@ static int none_late(kvi_tcheck *c)
     return 1;
 }
 
-/** After stop nothing is delivered, whether it was sent before or after. */
+/** Checks that no message is delivered after the transport's stop(), whether it was sent before or
+ *  after the stop. */
 int kvi_tcheck_stopping(kvi_tcheck *c)
 {
     kvi_tcheck_message letter = {.from = 0, .address = c->config.addresses[1], .len = 300};
@@ -174,7 +175,7 @@ int kvi_tcheck_stopping(kvi_tcheck *c)
     return none_late(c) && kvi_tcheck_transfer(c, 0, 2, 300) && kvi_tcheck_no_send_blocked(c);
 }
 
-/** A stopped transport can start again, and its address is free for others. */
+/** Checks that a stopped transport can start again, and that its address is free for others. */
 int kvi_tcheck_restart(kvi_tcheck *c)
 {
     kvi_tcheck_message letter = {.from = 0, .address = c->config.addresses[1], .len = 200};
@@ -288,12 +289,12 @@ int kvi_tcheck_threads(kvi_tcheck *c)
         return kvi_tcheck_fail(c, "no message arrived while each endpoint ran on its own thread");
     if (!kvi_tcheck_none_damaged(c) || !none_late(c) || !kvi_tcheck_no_send_blocked(c))
         return 0;
-    kvi_tcheck_begin(c); /* the threads may have used up the ids */
+    kvi_tcheck_begin(c); /* start afresh: the threads may have used up the message ids */
     return kvi_tcheck_transfer(c, 0, 1, 500);
 }
 
-/** If the transport has a step function, it delivers only from inside it. Covers the deliveries of
- *  all earlier clauses. */
+/** Checks that a transport with a step function delivers messages only inside that function. Covers
+ *  the deliveries during all earlier checks. */
 int kvi_tcheck_inside(kvi_tcheck *c)
 {
     if (!c->end[0].transport.step)

@@ -1,6 +1,6 @@
 /*
- * The checks (clauses) about messages: they arrive intact, and send neither blocks nor keeps
- * borrowed memory. See sim_transport_check.h.
+ * The checks (clauses) about messages: they arrive intact, and the send function neither blocks nor
+ * keeps borrowed memory. See sim_transport_check.h.
  */
 #include "sim/sim_transport_check.h"
 
@@ -16,9 +16,9 @@
 #define BATCH_LEN     300u
 #define BATCH_TURNS   50u  /* steps before the batch is sent again */
 #define STUCK_MS      250u /* period in which the sender's progress is checked */
-#define STUCK_PERIODS 4u   /* periods without progress after which it counts as blocked */
+#define STUCK_PERIODS 4u   /* periods without progress after which the sender counts as blocked */
 
-/** Messages of 1 to max_message bytes arrive intact. */
+/** Checks that messages of 1 to max_message bytes arrive intact. */
 int kvi_tcheck_content(kvi_tcheck *c)
 {
     static const size_t lengths[] = {1, 2, 7, 8, 9, 63, 255, 1199, 1200, 4095, 16384, 65536, 65537};
@@ -30,7 +30,7 @@ int kvi_tcheck_content(kvi_tcheck *c)
            kvi_tcheck_transfer(c, 1, 0, c->largest) && kvi_tcheck_transfer(c, 0, 1, c->largest);
 }
 
-/** Up to 64 parts, some of them empty, arrive as one message. */
+/** Checks that up to 64 parts, some of them empty, arrive as one message. */
 int kvi_tcheck_parts(kvi_tcheck *c)
 {
     static const size_t counts[] = {2, 3, 16, 63, 64};
@@ -48,7 +48,8 @@ int kvi_tcheck_parts(kvi_tcheck *c)
     return 1;
 }
 
-/** After send has returned, the caller may reuse the memory of the parts and the address. */
+/** Checks that, after send has returned, the caller may reuse the memory of the parts and the
+ *  address. */
 int kvi_tcheck_borrowing(kvi_tcheck *c)
 {
     static const size_t lengths[] = {8, 100, 1200, 30000};
@@ -67,14 +68,15 @@ int kvi_tcheck_borrowing(kvi_tcheck *c)
     return 1;
 }
 
-/** An endpoint can send to its own address. */
+/** Checks that an endpoint can send to its own address. */
 int kvi_tcheck_loopback(kvi_tcheck *c)
 {
     return kvi_tcheck_transfer(c, 0, 0, 1) && kvi_tcheck_transfer(c, 0, 0, 1000) &&
            kvi_tcheck_transfer(c, 1, 1, c->largest);
 }
 
-/** The sender's address, if the transport reports it, can be used to reply. */
+/** Checks that a reply can be sent to the sender's address, if the transport reports that
+ *  address. */
 int kvi_tcheck_sender(kvi_tcheck *c)
 {
     char from[KVI_TCHECK_ADDRESS];
@@ -154,8 +156,8 @@ int kvi_tcheck_reroute(kvi_tcheck *c)
 }
 
 /* Sends the whole batch from endpoint 0 to the other two, including messages that have arrived
- * already. Otherwise a transport that keeps only one message until the flush would pass, because
- * the missing ones would get through one by one. */
+ * already. If only the missing ones were resent, a faulty transport that buffers just one message
+ * per flush would deliver them one by one, and pass the check. */
 static void send_batch(kvi_tcheck *c, const uint32_t *ids)
 {
     for (unsigned i = 0; i < BATCH; i++) {
@@ -166,7 +168,8 @@ static void send_batch(kvi_tcheck *c, const uint32_t *ids)
                                      .urgency = i % 4 < 2 ? KV_SEND_URGENT : KV_SEND_NORMAL,
                                      .unflushed = true};
 
-        if (kvi_tcheck_send(c, &letter) == KV_EBUSY) { /* allowed: send may refuse a message */
+        /* Not a failure, because send may refuse a message. */
+        if (kvi_tcheck_send(c, &letter) == KV_EBUSY) {
             kvi_tcheck_flush(c, 0);
             (void)kvi_tcheck_send(c, &letter);
         }
@@ -205,8 +208,9 @@ int kvi_tcheck_batch(kvi_tcheck *c)
     return kvi_tcheck_none_damaged(c) && kvi_tcheck_no_send_blocked(c);
 }
 
-/* A send that blocks until the receiver reads would block forever, because one thread runs both.
- * So another thread watches, and steps the receiver if the sender makes no progress. */
+/* A send that blocks until the receiver reads would block forever, because one thread runs both
+ * sender and receiver. So another thread watches, and steps the receiver if the sender makes no
+ * progress. */
 typedef struct watch {
     kvi_tcheck *check;
     kvi_os_notifier done;
@@ -255,7 +259,8 @@ static void hold_receiver(kvi_tcheck *c, bool hold)
         t->resume(t->self, from);
 }
 
-/** send never blocks, even if the receiver does not read, and the connection recovers. */
+/** Checks that send() never blocks, even if the receiver does not read, and that the connection
+ *  recovers afterwards. */
 int kvi_tcheck_flood(kvi_tcheck *c)
 {
     watch w = {.check = c};

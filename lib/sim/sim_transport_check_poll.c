@@ -12,13 +12,14 @@
 /* Messages that are sent before the receiver is stepped. They exceed a socket's buffer. */
 #define BURST      16u
 #define BURST_LEN  ((size_t)60000)
-#define SILENCE_NS KVI_TCHECK_NS(20) /* time without a due step before one is tried anyway */
+#define SILENCE_NS KVI_TCHECK_NS(20) /* if no step is due for this long, the test steps anyway */
 /** Time without a delivery before missing messages are sent again. */
 #define REPEAT_NS  KVI_TCHECK_NS(50)
 
 /* --- One message ------------------------------------------------------------------------------ */
 
-/* Checks that endpoint 0 becomes idle, judged by its descriptor and its `next`. */
+/* Checks that endpoint 0 becomes idle, as shown by its poll descriptor and by its transport's
+ * `next` function. */
 static int comes_to_rest(kvi_tcheck *c, int fd, const char *after)
 {
     kv_transport *t = &c->end[0].transport;
@@ -70,7 +71,8 @@ static int message_shows(kvi_tcheck *c, int fd)
     return comes_to_rest(c, fd, "after a message was delivered");
 }
 
-/** The descriptor is readable exactly while step has work, and `next` agrees. */
+/** Checks that the poll descriptor is readable exactly while the transport's `step` has work, and
+ *  that its `next` reports the same. */
 int kvi_tcheck_pollfd(kvi_tcheck *c)
 {
     kv_transport *t = &c->end[0].transport;
@@ -171,8 +173,8 @@ static bool step_due(kvi_tcheck *c)
     return true;
 }
 
-/* Called when no endpoint is due. Returns whether a step delivers a message all the same.
- * *silent: the endpoint that held it. */
+/* Called when no endpoint is due. Returns whether a step still delivers a message. If so, *silent
+ * is the endpoint that had the message without saying that it was due. */
 static bool hides_message(kvi_tcheck *c, const burst *b, unsigned *silent)
 {
     unsigned before = count_missing(c, b);
@@ -204,7 +206,7 @@ static void watch(kvi_tcheck *c, burst *b, unsigned missing, uint64_t now)
     }
 }
 
-/* Transfers all messages the way a host that polls does. */
+/* Transfers all messages as an application with its own poll loop would. */
 static int carry_burst(kvi_tcheck *c, burst *b)
 {
     unsigned silences = 0, silent = 0, missing;
@@ -236,8 +238,8 @@ static int carry_burst(kvi_tcheck *c, burst *b)
     return 1;
 }
 
-/** While a message waits to be delivered or sent, the descriptor is readable, or `next` returns the
- *  time to step. */
+/** Checks that while a message waits to be delivered or sent, either the transport's descriptor is
+ *  readable, or its `next` function returns a time for the next step. */
 int kvi_tcheck_backlog(kvi_tcheck *c)
 {
     burst b = {.len = kvi_min_size(BURST_LEN, c->largest),

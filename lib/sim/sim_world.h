@@ -5,7 +5,7 @@
  * 1. Time advances only in kvi_sim_world_run(), to the next event or to the requested end.
  * 2. An event is in its owner's memory and is queued at most once. Its fn may schedule, cancel and
  *    run: if a call of a store waits, the simulation continues inside it, so runs may be nested.
- * 3. Nothing depends on an address.
+ * 3. No behaviour depends on a memory address.
  *
  * One thread.
  */
@@ -35,8 +35,8 @@ typedef struct kvi_sim_world {
 void kvi_sim_world_init(kvi_sim_world *w, const kvi_mem *mem, uint64_t seed);
 void kvi_sim_world_deinit(kvi_sim_world *w);
 
-/** Schedules the event at this time, or now if the time has passed. A queued event is only ever
- *  moved to an earlier time. Asserts that there is memory for it. */
+/** Schedules the event at this time, or now if the time has passed. If the event is queued already,
+ *  it is moved only if the new time is earlier. Asserts that there is memory for it. */
 void kvi_sim_schedule(kvi_sim_world *w, kvi_sim_event *event, uint64_t at_ns);
 void kvi_sim_cancel(kvi_sim_world *w, kvi_sim_event *event);
 
