@@ -1,8 +1,9 @@
 /*
  * Arenas; see the header for the contract.
  *
- * Each block of the region follows a header with its size. Under AddressSanitizer all of the region
- * that is not in a block is poisoned, so overflows and uses after a free are found as on the heap.
+ * In the arena's memory region, each block is preceded by a header that holds the block's size.
+ * Under AddressSanitizer all of the region that is not in a block is poisoned, so overflows and
+ * uses after a free are found as on the heap.
  */
 #include "system/base/arena.h"
 

@@ -14,10 +14,10 @@
 
 #include "system/base/mem.h"
 
-/** A region is an array of these. */
+/** An arena's memory region is an array of this type. */
 typedef max_align_t kvi_arena_unit;
 
-/** Declares a region of about this many bytes. */
+/** Declares an arena's memory region of about this many bytes. */
 #define KVI_ARENA_REGION(name, bytes) kvi_arena_unit name[(bytes) / sizeof(kvi_arena_unit)]
 
 typedef struct kvi_arena {
@@ -27,9 +27,10 @@ typedef struct kvi_arena {
     char *begin, *next, *end;
 } kvi_arena;
 
-/** parent and the region are borrowed. The region need not be initialized. a must not move. */
+/** parent and the region are borrowed. The region need not be initialized. The arena must not move
+ *  in memory. */
 void kvi_arena_init(kvi_arena *a, const kvi_mem *parent, kvi_arena_unit *region, size_t bytes);
-/** Gives the region back to its owner. All blocks were freed. */
+/** Gives the region back to its owner. All blocks must have been freed. */
 void kvi_arena_deinit(kvi_arena *a);
 
 #endif

@@ -71,8 +71,8 @@ void kvi_budget_make_space(kvi_budget *b, size_t bytes)
         (void)b->reclaim(b->reclaim_user, missing);
 }
 
-/* Returns the raised limit for a writer that has waited for memory in vain. The block cache has
- * just failed to evict enough, so readers have pinned all blocks that are left in the cache. */
+/* Returns a higher memory limit for a writer that has waited for memory in vain. The block cache
+ * has just failed to evict enough, so readers have pinned all blocks that are left in the cache. */
 static size_t pressed_limit(const kvi_budget *b)
 {
     size_t lent = atomic_load_explicit(&b->lent, memory_order_relaxed);

@@ -23,8 +23,8 @@
 
 #include "system/base/base.h"
 
-/* The budget counts as scarce once less than 1 / this of it is left. The margin is for running
- * work, which still grows. */
+/* The budget counts as scarce once less than the budget divided by this number is left. The margin
+ * is for work in progress, whose memory use still grows. */
 #define KVI_BUDGET_MARGIN_DIVISOR 8u
 
 enum kvi_budget_consumer {
@@ -47,7 +47,7 @@ typedef struct kvi_budget {
     size_t limit;
     size_t headroom; /* bytes that the block cache keeps free; set before the budget is shared */
     _Atomic size_t used;
-    _Atomic size_t lent;  /* part of used: held by results and idle iterators */
+    _Atomic size_t lent;  /* the part of `used` that is held by results and idle iterators */
     _Atomic bool pressed; /* a writer got no memory, so a memtable may exceed the limit */
     /* Bytes of evicted blocks that `used` no longer counts, but that are not freed yet, because
      * readers may still use them. */
@@ -68,7 +68,7 @@ int kvi_budget_reserve(kvi_budget *b, enum kvi_budget_consumer consumer, size_t 
     KVI_NODISCARD;
 
 /** Like kvi_budget_reserve(), but never asks the block cache to evict. Returns false if the bytes
- *  do not fit. For the cache itself. */
+ *  do not fit. The block cache itself uses this function. */
 bool kvi_budget_try(kvi_budget *b, enum kvi_budget_consumer consumer, size_t bytes) KVI_NODISCARD;
 
 void kvi_budget_charge(kvi_budget *b, enum kvi_budget_consumer consumer, size_t bytes);
@@ -80,13 +80,13 @@ void kvi_budget_make_space(kvi_budget *b, size_t bytes);
 /** Calls kvi_budget_make_space(), then kvi_budget_charge(). */
 void kvi_budget_charge_reclaiming(kvi_budget *b, enum kvi_budget_consumer consumer, size_t bytes);
 
-/** Records that a caller of the library holds bytes for an unlimited time, or has returned them.
- *  The bytes are charged already. */
+/** These two functions record that the application holds bytes for an unlimited time, and that it
+ *  has returned them. The bytes are charged already. */
 void kvi_budget_lend(kvi_budget *b, size_t bytes);
 void kvi_budget_end_lend(kvi_budget *b, size_t bytes);
 
-/** Sets whether reservations for memtables may exceed the limit by the lent bytes. One thread at a
- *  time. */
+/** Sets whether reservations for memtables may exceed the budget's limit by the amount of lent
+ *  memory, which is the memory that the application holds. One thread at a time. */
 void kvi_budget_allow_lent_excess(kvi_budget *b, bool pressed);
 void kvi_budget_release(kvi_budget *b, enum kvi_budget_consumer consumer, size_t bytes);
 
@@ -111,7 +111,8 @@ static inline size_t kvi_budget_held(const kvi_budget *b, enum kvi_budget_consum
 }
 
 /** Returns true if the budget is nearly used up even without the cache, so new work has to take
- *  less. Values that the host has not released do not count, because no work can free them. */
+ *  less. Values that the application has not released do not count, because no work can free
+ *  them. */
 static inline bool kvi_budget_is_scarce(const kvi_budget *b)
 {
     size_t used = atomic_load_explicit(&b->used, memory_order_relaxed);

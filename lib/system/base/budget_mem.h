@@ -18,7 +18,7 @@ typedef struct kvi_budget_mem {
     kvi_mem mem; /* allocate through this */
     kvi_mem underlying;
     kvi_budget *budget;
-    bool lent; /* its blocks count as lent, so they never block a write (budget.h) */
+    bool lent; /* the allocations count as lent memory, which never stalls a write (budget.h) */
 } kvi_budget_mem;
 
 /** Initializes m, which must not move. m and the budget must outlive all blocks. */

@@ -33,7 +33,7 @@ static inline void kvi_buf_deinit(kvi_buf *b)
     b->len = b->cap = 0;
 }
 
-/** Replaces the content by bytes that are not copied. Until its deinit, b may only be read. */
+/** Makes b point to `bytes`, without copying them. Until its deinit, b may only be read. */
 static inline void kvi_buf_borrow(kvi_buf *b, kvi_slice bytes)
 {
     kvi_buf_deinit(b);
@@ -50,7 +50,8 @@ static inline void kvi_buf_swap(kvi_buf *a, kvi_buf *b)
     *b = of_a;
 }
 
-/** Does the work of kvi_buf_reserve() if the space is missing. */
+/** The slow path of kvi_buf_reserve(): enlarges a buffer that lacks space for `extra` more
+ *  bytes. */
 int kvi_buf_grow(kvi_buf *b, size_t extra) KVI_NODISCARD;
 
 /** Makes space for `extra` more bytes. Returns KV_OK or KV_ENOMEM. Grows geometrically. */

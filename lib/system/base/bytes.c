@@ -5,7 +5,7 @@
 
 #define TOP_BITS UINT64_C(0x8080808080808080)
 
-/* Joins the low seven bits of the eight bytes of a word. */
+/* Packs the low seven bits of each of the eight bytes of w into one 56-bit number. */
 static inline uint64_t join_septets(uint64_t w)
 {
     w &= ~TOP_BITS;
@@ -32,7 +32,8 @@ uint8_t *kvi_put_long_varint(uint8_t *p, uint64_t v)
     return p + 10;
 }
 
-/* Ids and times have six to ten bytes, so the first eight are read as one word if they exist. */
+/* The varints of ids and times take six to ten bytes. So if eight bytes are available, they are
+ * read as one word. */
 kvi_varint kvi_get_long_varint(const uint8_t *p, const uint8_t *end)
 {
     uint64_t value = 0;

@@ -13,12 +13,14 @@
 
 #define KVI_ATTRIBUTE(...) __attribute__((__VA_ARGS__))
 
-/* Unlike [[nodiscard]], this follows a declaration, and gcc lets no cast to void silence it. */
+/* Unlike [[nodiscard]], this attribute is written after a declaration, and in gcc a cast to void
+ * does not silence it. */
 #define KVI_NODISCARD     KVI_ATTRIBUTE(warn_unused_result)
 #define KVI_NOINLINE      KVI_ATTRIBUTE(noinline)
 #define KVI_COLD          KVI_ATTRIBUTE(cold, noinline)
-/* Makes the compiler inline all calls in a function that it can. In the amalgamation and with
- * link-time optimization that includes calls into other files, so the callees must be small. */
+/* Makes the compiler inline every possible call inside the marked function. In the amalgamation and
+ * with link-time optimization that includes calls into other files, so the callees must be
+ * small. */
 #define KVI_FLATTEN       KVI_ATTRIBUTE(flatten)
 #define KVI_ALWAYS_INLINE KVI_ATTRIBUTE(always_inline) inline
 /* Makes the compiler assume that an access through a pointer to the marked struct may touch any
@@ -36,7 +38,8 @@
 #define KVI_PRINTF(fmt, args) KVI_ATTRIBUTE(format(gnu_printf, fmt, args))
 #endif
 
-/* <stdbit.h> has these too, but belongs to the C library, which may be older than the compiler. */
+/* <stdbit.h> has equivalents of the functions below, but that header belongs to the C library,
+ * which may be older than the compiler. */
 
 /** Returns the number of bits that are set. */
 static inline unsigned kvi_count_bits(uint32_t bits)
@@ -44,7 +47,7 @@ static inline unsigned kvi_count_bits(uint32_t bits)
     return (unsigned)__builtin_popcount(bits);
 }
 
-/** Returns the number of bits below the lowest one that is set. bits is not 0. */
+/** Returns the number of bits below the lowest set bit. bits is not 0. */
 static inline unsigned kvi_trailing_zeros(uint64_t bits)
 {
     return (unsigned)__builtin_ctzll(bits);

@@ -38,10 +38,12 @@
 /* Number of phase changes after which a retired object can be released. */
 #define EPOCH_GRACE_STEPS 2
 
-/* Maximum rounds of one poll, each for objects that were retired during the round before. */
+/* The most rounds in one poll. Each further round handles the objects that were retired during the
+ * previous round. */
 #define EPOCH_POLL_ROUNDS 4
 
-/* Each slot has its own cache line, so that readers on different slots do not contend. */
+/* Each slot of reader counters has its own cache line, so that readers on different slots do not
+ * contend. */
 typedef struct epoch_slot {
     alignas(KVI_CACHE_LINE) _Atomic uint32_t inside[2];
 } epoch_slot;
@@ -50,16 +52,18 @@ struct kvi_epoch {
     epoch_slot slots[KVI_EPOCH_SLOTS];
     /* Index of the counter that new readers use: phase & 1. */
     alignas(KVI_CACHE_LINE) _Atomic uint32_t parity;
-    _Atomic bool held_up; /* a poll has found readers inside, and none has noticed this flag yet */
+    /* A poll has found readers inside the epoch, and no reader has seen this flag yet. */
+    _Atomic bool held_up;
     /* Stack of newly retired objects. Any thread pushes; the poller takes all of it at once. */
     alignas(KVI_CACHE_LINE) _Atomic(kvi_retired *) incoming;
     _Atomic size_t unreleased; /* objects whose release function has not returned */
-    _Atomic size_t undeferred; /* unreleased objects that were not deferred */
-    _Atomic bool missed;       /* a poll has found `polling` set while `undeferred` was not 0 */
+    _Atomic size_t undeferred; /* unreleased objects, not counting those of kvi_epoch_defer() */
+    /* A poll gave up because another was running, while `undeferred` was not 0. */
+    _Atomic bool missed;
     atomic_flag polling;
     /* Protected by `polling`: */
     uint64_t phase;
-    kvi_retired *waiting;       /* stamped objects, oldest first */
+    kvi_retired *waiting;       /* retired objects that have an epoch stamp, oldest first */
     kvi_retired **waiting_tail; /* the link at the end of the list */
     const kvi_mem *mem;
     void (*notify)(void *user); /* may be NULL */
@@ -143,8 +147,9 @@ static bool is_due(const kvi_epoch *e, const kvi_retired *thing)
     return thing && e->phase - thing->stamp >= EPOCH_GRACE_STEPS;
 }
 
-/* Removes and returns the objects that are due: all of them, or only the deferred ones. Stamps
- * increase along the list, so the due objects are at its front. */
+/* Removes and returns the retired objects that are due for release: all of them, or only the
+ * deferred ones. The objects' epoch stamps increase along the list, so the due objects are at its
+ * front. */
 static kvi_retired *take_due(kvi_epoch *e, bool all)
 {
     kvi_retired **at = &e->waiting;
@@ -180,9 +185,9 @@ static void release_all(kvi_epoch *e, kvi_retired *thing)
     }
 }
 
-/* Returns whether all counters of this parity are zero. If a reader is inside, that reader will see
- * `held_up`: it checks the flag after it has left, and this function checks the counters again
- * after setting the flag. */
+/* Returns whether all counters of this parity are zero. If a reader is still inside the epoch, that
+ * reader will see `held_up`, because it checks the flag after it has left, and this function checks
+ * the counters again after setting the flag. */
 static bool drained_or_will_notify(kvi_epoch *e, uint32_t parity)
 {
     if (drained(e, parity))
@@ -209,8 +214,9 @@ static bool poll_round(kvi_epoch *e, bool all)
     return due != NULL;
 }
 
-/* Takes `polling`. If another thread holds it, that thread will see `missed`: it checks the flag
- * after it has cleared `polling`, and this function tries again after setting the flag. */
+/* Tries to take the lock flag `polling`. If another thread holds it and `undeferred` is not 0, sets
+ * `missed` and tries once more. The holder checks `missed` after it has cleared `polling`, so it
+ * notices a poll that has given up. */
 static bool begin_poll(kvi_epoch *e)
 {
     if (!atomic_flag_test_and_set(&e->polling))

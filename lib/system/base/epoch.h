@@ -16,9 +16,9 @@
  * 3. Between enter and the matching leave, no object that was retired after enter is released.
  * 4. No call waits: retire and poll release the objects that are due, and the others stay until a
  *    later call.
- * 5. No object is forgotten. If a reader has delayed a poll, that reader releases the objects of
- *    kvi_epoch_defer() when it leaves. If other objects are due as well, the epoch's owner is
- *    notified, so that it polls.
+ * 5. No object is forgotten. If a poll could not release objects because of a reader, that reader
+ *    releases the objects of kvi_epoch_defer() when it leaves. If other objects are due as well,
+ *    the epoch's owner is notified, so that it polls.
  *
  * All functions except kvi_epoch_free() are thread-safe. Pointers that readers follow are loaded
  * and stored with memory_order_seq_cst.
@@ -28,12 +28,13 @@
 
 #include "system/base/mem.h"
 
-#define KVI_EPOCH_SLOTS 32 /* counters; threads are spread over them, and may share one */
+/* Number of reader counters; threads are spread over them, and may share one. */
+#define KVI_EPOCH_SLOTS 32
 
 typedef struct kvi_epoch kvi_epoch;
 
-/** Embedded in an object that will be retired. release runs once, on the thread that polls. All
- *  fields are private. */
+/** Embedded in an object that will be retired. release runs once, on whichever thread polls the
+ *  epoch or frees it. All fields are private. */
 typedef struct kvi_retired {
     struct kvi_retired *next;
     void (*release)(struct kvi_retired *self);
@@ -51,9 +52,9 @@ kvi_epoch *kvi_epoch_new(const kvi_mem *mem) KVI_NODISCARD;
 /** Releases all retired objects. No reader may be inside. NULL is allowed. */
 void kvi_epoch_free(kvi_epoch *e);
 
-/** Sets the function that asks the owner for a kvi_epoch_poll(), when objects are due that no other
- *  thread will release. It runs on any thread that leaves or polls, with the locks of that thread.
- *  Called before the epoch is shared. */
+/** Sets the function that asks the owner for a kvi_epoch_poll(), when retired objects can be
+ *  released and no other thread will do so. The function runs on any thread that leaves the epoch
+ *  or polls, under whatever locks that thread holds. Called before the epoch is shared. */
 void kvi_epoch_set_notify(kvi_epoch *e, void (*notify)(void *user), void *user);
 
 kvi_epoch_section kvi_epoch_enter(kvi_epoch *e);
@@ -69,12 +70,13 @@ void kvi_epoch_retire(kvi_epoch *e, kvi_retired *thing, void (*release)(kvi_reti
  *  The release function only frees memory and takes no locks except those of allocators. */
 void kvi_epoch_defer(kvi_epoch *e, kvi_retired *thing, void (*release)(kvi_retired *self));
 
-/** Releases the objects of kvi_epoch_defer() that are due, and no others. The caller may hold any
- *  lock except those of allocators. */
+/** Releases the objects that were passed to kvi_epoch_defer() and that no reader can still use, and
+ *  no others. The caller may hold any lock except those of allocators. */
 void kvi_epoch_poll_deferred(kvi_epoch *e);
 
-/** Releases the objects that are due. The caller holds no lock that any release function takes.
- *  Returns whether objects are still waiting, or being released by another thread. */
+/** Releases the retired objects that no reader can use any more. The caller holds no lock that any
+ *  release function takes. Returns whether objects are still waiting, or being released by another
+ *  thread. */
 bool kvi_epoch_poll(kvi_epoch *e);
 
 #endif

@@ -22,14 +22,14 @@
  *  - KVI_PENDING: the work continues elsewhere, and the caller's waiter gets the result.
  *  - KVI_AGAIN: nothing was done, call again; or the data is not in memory.
  *  - KVI_LEAD: call again, because this thread may now work for a group of waiters.
- *  - KVI_STALE: another write has invalidated the condition of a conditional one. */
+ *  - KVI_STALE: the condition of a conditional write no longer holds, because of another write. */
 enum { KVI_PENDING = 1, KVI_AGAIN = 2, KVI_LEAD = 3, KVI_STALE = 4 };
 
 /** Sets the thread's error detail and returns err, so that a failure takes one line: return
  *  kvi_error_set(KV_EINVAL, "…"). */
 #define kvi_error_set(err, ...) (kvi_error_note(__VA_ARGS__), kvi_error_code(err))
 
-/* The two parts of kvi_error_set(). The error code stays visible where the error is set, so that
+/* The two parts of kvi_error_set(). The part that returns the error code is inline, so that
  * compilers and analyzers know the function's result. */
 void kvi_error_note(const char *fmt, ...) KVI_PRINTF(1, 2) KVI_COLD;
 

@@ -34,7 +34,8 @@ static inline kvi_field_reader kvi_field_reader_of(kvi_slice bytes)
 /** Returns the number of bytes that are not read yet. */
 static inline size_t kvi_field_left(const kvi_field_reader *r)
 {
-    return (size_t)((uintptr_t)r->end - (uintptr_t)r->p); /* integers, because both may be NULL */
+    /* Subtract as integers, because both pointers may be NULL. */
+    return (size_t)((uintptr_t)r->end - (uintptr_t)r->p);
 }
 
 /** Returns the bytes that are not read yet, and does not consume them. */
@@ -207,7 +208,8 @@ typedef struct kvi_field_writer {
 /** Sets the error, unless there is one already. */
 static inline void kvi_field_writer_fail(kvi_field_writer *w, int err, const char *why)
 {
-    KVI_ASSERT(!w->p); /* counting finds every error before the first byte is written */
+    /* The pass that measures the length finds every error, so none can occur while writing. */
+    KVI_ASSERT(!w->p);
     if (w->err)
         return;
     w->err = err;

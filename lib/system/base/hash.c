@@ -12,7 +12,8 @@
 #if __has_include(<xxh_x86dispatch.h>)
 #define XXH_DISPATCH_DISABLE_REPLACE
 #include <xxh_x86dispatch.h>
-/* Debian has these functions only in the shared library. In a static program they are NULL. */
+/* Debian has these functions only in the shared xxHash library. In a static program they are
+ * NULL. */
 #pragma weak XXH3_64bits_withSeed_dispatch
 #pragma weak XXH3_128bits_withSeed_dispatch
 #define FASTEST(function) (function##_dispatch ? function##_dispatch : (function))

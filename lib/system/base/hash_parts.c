@@ -8,8 +8,9 @@
 #include "system/base/check.h"
 #include "system/base/hash.h"
 
-/* Selects vector instructions at run time, as hash.c does. Not in the amalgamation, where hash.c
- * has switched to xxHash's inline functions, which defines XXH_STATIC_LINKING_ONLY. */
+/* Selects vector instructions at run time, as hash.c does. This is skipped in the amalgamation.
+ * There hash.c has switched to xxHash's inline functions, and that defines
+ * XXH_STATIC_LINKING_ONLY. */
 #if defined(__x86_64__) && defined(__has_include) && !defined(XXH_STATIC_LINKING_ONLY)
 #if __has_include(<xxh_x86dispatch.h>)
 #define XXH_DISPATCH_DISABLE_REPLACE
@@ -23,7 +24,8 @@
 #endif
 
 /* XXH3_createState() would call malloc(), so the state is made here. It has 576 bytes in xxHash
- * 0.8. The shared library may be newer than its header, so the state gets far more. */
+ * 0.8. The shared library may be newer than its header, so far more bytes are reserved for the
+ * state. */
 #define STATE_BYTES 4096u
 
 union kvi_hasher {

@@ -1,5 +1,5 @@
 /*
- * The hash of bytes that are in several places. Any thread.
+ * Hashes data that is split over several buffers. Any thread.
  */
 #ifndef KVI_BASE_HASH_PARTS_H
 #define KVI_BASE_HASH_PARTS_H

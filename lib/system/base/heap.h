@@ -19,7 +19,9 @@
 typedef struct kvi_heap_node {
     uint64_t key;
     uint64_t order; /* breaks ties between equal keys */
-    size_t place;   /* 0: not in a heap; else 1 + its run, or 1 + KVI_HEAP_RUNS + its index */
+    /* 0: not in a heap; in a sorted run: 1 + the run's index; in the array: 1 + KVI_HEAP_RUNS + the
+     * node's index. */
+    size_t place;
     struct kvi_heap_node *next, *prev; /* neighbours, if it is in a sorted run */
 } kvi_heap_node;
 
@@ -32,7 +34,9 @@ typedef struct kvi_heap_run {
 typedef struct kvi_heap {
     const kvi_mem *mem; /* borrowed, outlives the heap */
     kvi_heap_node **nodes;
-    size_t count, cap; /* count includes the runs, because any node may come to need the array */
+    /* `count` includes the nodes in the sorted runs, because any of them may later move into the
+     * array. */
+    size_t count, cap;
     size_t in_array;
     kvi_heap_run runs[KVI_HEAP_RUNS];
     uint64_t next_order;
@@ -64,7 +68,7 @@ static inline size_t kvi_heap_count(const kvi_heap *h)
     return h->count;
 }
 
-/** Does the work of kvi_heap_reserve() if the space is missing. */
+/** The slow path of kvi_heap_reserve(), taken if the heap has to grow. */
 int kvi_heap_grow(kvi_heap *h, size_t extra) KVI_NODISCARD;
 
 /** Makes space for `extra` more nodes, so that this many pushes cannot fail. Returns KV_OK or
@@ -74,8 +78,8 @@ KVI_NODISCARD static inline int kvi_heap_reserve(kvi_heap *h, size_t extra)
     return extra <= h->cap - h->count ? KV_OK : kvi_heap_grow(h, extra);
 }
 
-/** Returns KV_OK or KV_ENOMEM. The node must not be in a heap. It is borrowed until it is
- *  removed. */
+/** Inserts a node. Returns KV_OK or KV_ENOMEM. The node must not be in a heap. It is borrowed until
+ *  it is removed. */
 int kvi_heap_push(kvi_heap *h, kvi_heap_node *node, uint64_t key) KVI_NODISCARD;
 
 /** Returns the node with the smallest key without removing it; NULL if the heap is empty. */

@@ -7,7 +7,7 @@
 
 #define PARTS_LOG  3u /* each power of two is divided into 8 buckets */
 #define PARTS      (1u << PARTS_LOG)
-#define FIRST_LOG  7u /* below 2^7 ns: PARTS buckets of equal width */
+#define FIRST_LOG  7u /* values below 2^7 ns share PARTS buckets of equal width */
 #define FIRST_BITS (FIRST_LOG - PARTS_LOG)
 #define LAST_LOG   38u
 

@@ -7,7 +7,7 @@
  *    reader may see a sample partially recorded.
  * 3. An all-zero histogram is empty.
  *
- * Any thread. Pure: the caller reads the clock.
+ * Any thread. The functions read no clock; the caller measures the time.
  */
 #ifndef KVI_BASE_HISTOGRAM_H
 #define KVI_BASE_HISTOGRAM_H

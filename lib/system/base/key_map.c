@@ -65,7 +65,7 @@ static kvi_key_node *find_path(kvi_key_map *m, kvi_slice key, path *out)
 
 /* --- changing ----------------------------------------------------------------------------- */
 
-/** Copies bytes to the place of a slice, which has space for them. */
+/** Copies bytes into the memory that `place` points to, which must be large enough. */
 static void overwrite(kvi_slice *place, kvi_slice bytes)
 {
     if (bytes.len > 0)
@@ -79,7 +79,8 @@ static void overwrite_key(kvi_key_node *n, kvi_slice key)
     ((uint8_t *)(uintptr_t)n->key.data)[key.len] = 0;
 }
 
-/** Moves a key or value to a place for len bytes and the 0 byte, unless its place is that large. */
+/** Makes sure that a key or value has room for len bytes and a terminating 0 byte. If not, moves it
+ *  to a larger allocation. */
 static int make_room(kvi_key_map *m, kvi_slice *place, size_t *cap, size_t len)
 {
     size_t larger = kvi_max_size(len, 2 * *cap);
@@ -205,7 +206,7 @@ void kvi_key_map_remove(kvi_key_map *m, kvi_slice from, kvi_slice to)
 /* --- sets of spans ------------------------------------------------------------------------ */
 
 /** Extends the span `first` to cover [from, to), and merges into it the later spans that overlap or
- *  touch that range. `first` is the lowest span that does. */
+ *  touch that range. `first` is the lowest span that overlaps or touches the range. */
 static int extend(kvi_key_map *m, kvi_key_node *first, kvi_slice from, kvi_slice to)
 {
     const kvi_key_node *last = first;

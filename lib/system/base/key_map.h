@@ -37,11 +37,11 @@ typedef struct kvi_key_map {
     kvi_key_node *heads[KVI_KEY_MAP_HEIGHT];
 } kvi_key_map;
 
-/** Makes an empty map. There is no deinit, because the pool has all its memory. */
+/** Makes an empty map. There is no deinit, because all of the map's memory belongs to the pool. */
 void kvi_key_map_init(kvi_key_map *m, kvi_key_pool *pool);
 
-/** Return the first node, the first at or above key, the last below key, and the node of key. NULL:
- *  there is none. */
+/** These four functions return, in this order, the first node, the first at or above key, the last
+ *  below key, and the node of key. NULL: there is none. */
 static inline const kvi_key_node *kvi_key_map_first(const kvi_key_map *m)
 {
     return m->heads[0];
@@ -55,7 +55,7 @@ static inline const kvi_key_node *kvi_key_node_next(const kvi_key_node *n)
     return n->next[0];
 }
 
-/** Returns the lowest key above that of n: the same with a 0 byte appended. */
+/** Returns the lowest key above n's key, which is n's key with a 0 byte appended. */
 static inline kvi_slice kvi_key_node_after(const kvi_key_node *n)
 {
     return kvi_slice_of(n->key.data, n->key.len + 1);
@@ -65,7 +65,7 @@ static inline kvi_slice kvi_key_node_after(const kvi_key_node *n)
 int kvi_key_map_put(kvi_key_map *m, kvi_slice key, kvi_slice value, int64_t note) KVI_NODISCARD;
 
 /** Like kvi_key_map_put(), for a key that may be in `other`, another map of the same pool. If so,
- *  its node moves to m, and so takes no more memory. */
+ *  the key's node moves from `other` to m, so no further memory is needed. */
 int kvi_key_map_put_moving(kvi_key_map *m, kvi_key_map *other, kvi_slice key, kvi_slice value,
                            int64_t note) KVI_NODISCARD;
 
@@ -77,14 +77,15 @@ void kvi_key_map_remove(kvi_key_map *m, kvi_slice from, kvi_slice to);
 /** Adds the keys with from <= key < to; from < to. Fails like kvi_key_pool_take(). */
 int kvi_key_spans_add(kvi_key_map *m, kvi_slice from, kvi_slice to) KVI_NODISCARD;
 
-/** Returns the span that includes key, or else the next one above it, or NULL. */
+/** Returns the key range (span) that includes key, or else the next span above key. Returns NULL if
+ *  there is neither. */
 const kvi_key_node *kvi_key_spans_from(const kvi_key_map *m, kvi_slice key);
 
 /** Returns whether the set has key, and whether it has any key with from <= key < to. */
 bool kvi_key_spans_have(const kvi_key_map *m, kvi_slice key);
 bool kvi_key_spans_meet(const kvi_key_map *m, kvi_slice from, kvi_slice to);
 
-/** Returns whether a span has only its first key. */
+/** Returns whether a key range (span) consists of a single key. */
 static inline bool kvi_key_span_is_single(const kvi_key_node *span)
 {
     return kvi_slice_eq(span->value, kvi_key_node_after(span));

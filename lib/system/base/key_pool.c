@@ -1,6 +1,6 @@
 /*
- * Pools of key maps; see the header for the contract. Small blocks double in size, so that a short
- * use takes little of the budget.
+ * Memory pools for key maps; see the header for the contract. Small blocks double in size, so that
+ * a pool with few keys takes little of the budget.
  */
 #include "system/base/key_pool.h"
 
@@ -11,8 +11,8 @@
 #define SMALL_MAX ((size_t)8 << 10)   /* a larger request gets a block of its own */
 #define KEPT_MAX  ((size_t)512 << 10) /* most bytes of small blocks that an emptied pool keeps */
 
-/* An emptied pool keeps nothing while its group of pools uses more than 1 / KEPT_DIVISOR of the
- * group's limit. */
+/* An emptied pool keeps no memory for reuse while its group of pools uses more than 1 /
+ * KEPT_DIVISOR of the group's limit. */
 #define KEPT_DIVISOR 8u
 
 typedef struct kvi_key_block {
@@ -26,7 +26,8 @@ void kvi_key_pool_init(kvi_key_pool *p, const kvi_mem *mem, kvi_budget *budget, 
     *p = (kvi_key_pool){.mem = mem, .budget = budget, .limit = limit};
 }
 
-/** Counts a block in the group. Returns false if that would exceed `most` bytes. */
+/** Charges a block's bytes to the group of pools. Returns false if the group would then exceed
+ *  `most` bytes. */
 static bool group_take(kvi_key_pool_group *g, size_t bytes, size_t most)
 {
     size_t used = atomic_load(&g->used);
@@ -45,7 +46,8 @@ static void uncharge(kvi_key_pool *p, size_t bytes)
         atomic_fetch_sub(&p->group->used, bytes);
 }
 
-/** Allocates a block, and puts it at the front of *list. most is the limit of the pool's group. */
+/** Allocates a block, and puts it at the front of *list. `most` is the memory limit of the pool's
+ *  group. */
 static int block_new(kvi_key_pool *p, size_t bytes, size_t most, block **list)
 {
     block *b;
@@ -78,7 +80,8 @@ static void blocks_free(kvi_key_pool *p, block **list)
     }
 }
 
-/** Makes the next small block with this much space the current one. */
+/** Makes p->current the next small block that has at least `bytes` bytes. Allocates one if there is
+ *  none. */
 static int next_block(kvi_key_pool *p, size_t bytes, size_t most)
 {
     block **link = p->current ? &p->current->next : &p->small;

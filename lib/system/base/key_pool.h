@@ -25,11 +25,12 @@ typedef struct kvi_key_pool_group {
 typedef struct kvi_key_pool {
     const kvi_mem *mem; /* borrowed, like the budget */
     kvi_budget *budget;
-    size_t limit, counted;     /* bytes of keys and values: limit, and present total */
+    size_t limit, counted; /* the limit on the bytes of keys and values, and their current total */
     kvi_key_pool_group *group; /* borrowed; NULL: none. Set before the first use */
-    size_t taken;              /* bytes handed out, including the nodes of the maps */
+    size_t taken;              /* bytes allocated from the pool, including the nodes of key maps */
     /* private */
-    struct kvi_key_block *small;   /* blocks that requests share, in the order of their use */
+    /* Blocks that each serve many small allocations, in the order of their use. */
+    struct kvi_key_block *small;
     struct kvi_key_block *current; /* the small block in use; NULL: none */
     struct kvi_key_block *large;   /* blocks that each serve one large request */
     size_t used;                   /* bytes handed out from `current` */
@@ -40,15 +41,16 @@ typedef struct kvi_key_pool {
 void kvi_key_pool_init(kvi_key_pool *p, const kvi_mem *mem, kvi_budget *budget, size_t limit);
 void kvi_key_pool_deinit(kvi_key_pool *p);
 
-/** Takes `bytes`, aligned for pointers and 64-bit numbers, of which `counted` are keys and values.
- *  KV_ETOOBIG, KV_ENOMEM, or KV_EBUSY if the group is full. */
+/** Allocates `bytes` from the pool, aligned for pointers and 64-bit numbers. `counted` of these
+ *  bytes are keys and values, and count against the pool's limit. KV_ETOOBIG, KV_ENOMEM, or
+ *  KV_EBUSY if the group is full. */
 int kvi_key_pool_take(kvi_key_pool *p, size_t bytes, size_t counted, uint8_t **out) KVI_NODISCARD;
 
-/** Like kvi_key_pool_take(), but ignores all limits. For memory that is released soon.
+/** Like kvi_key_pool_take(), but ignores all limits. Use it only for memory that is released soon.
  *  KV_ENOMEM. */
 int kvi_key_pool_take_briefly(kvi_key_pool *p, size_t bytes, uint8_t **out) KVI_NODISCARD;
 
-/** Releases all that was taken. */
+/** Releases all memory that was allocated from the pool. */
 void kvi_key_pool_clear(kvi_key_pool *p);
 
 #endif

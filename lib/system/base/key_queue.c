@@ -14,7 +14,7 @@ static void make_first(kvi_map *queues, kvi_key_place *place)
 {
     int err = kvi_map_insert(queues, place->hash, place);
 
-    KVI_ASSERT(err == KV_OK); /* an entry has just been removed */
+    KVI_ASSERT(err == KV_OK); /* the insert cannot fail, because an entry has just been removed */
 }
 
 bool kvi_key_queue_enter(kvi_map *queues, kvi_key_place *place, void *owner)
@@ -23,8 +23,9 @@ bool kvi_key_queue_enter(kvi_map *queues, kvi_key_place *place, void *owner)
     int err = kvi_map_find_or_insert(queues, place->hash, place, &found);
     kvi_key_place *first = found;
 
-    KVI_ASSERT(err == KV_OK && !place->owner); /* an entry was reserved */
-    /* If two keys of an operation have the same hash, it must not wait for itself. */
+    /* The caller has reserved a map entry, so the insertion cannot fail. */
+    KVI_ASSERT(err == KV_OK && !place->owner);
+    /* If two keys of an operation have the same hash, the operation must not wait for itself. */
     if (first && place_of(first->link.prev)->owner == owner)
         return false;
     place->owner = owner;

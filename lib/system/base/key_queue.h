@@ -17,18 +17,19 @@
 #include "system/base/list.h"
 #include "system/base/map.h"
 
-/** A zeroed place is in no queue. It must not move while it is in one. */
+/** An operation's entry in the queue of a key. A zeroed entry is in no queue. An entry must not
+ *  move in memory while it is queued. */
 typedef struct kvi_key_place {
     uint64_t hash; /* set by the caller */
-    void *owner;   /* the operation; NULL: the place is in no queue */
-    kvi_list link; /* the places of the queue, in a circle */
+    void *owner;   /* the operation that owns the place; NULL: the place is in no queue */
+    kvi_list link; /* link in the circular list of the queue's entries */
 } kvi_key_place;
 
-/** Appends a place to the queue of its hash. Returns true if it is behind another one. The caller
- *  has reserved an entry of the map (kvi_map_reserve()). */
+/** Appends the entry `place` to the queue for its key's hash. Returns true if another entry is
+ *  ahead of it. The caller has reserved an entry of the map (kvi_map_reserve()). */
 bool kvi_key_queue_enter(kvi_map *queues, kvi_key_place *place, void *owner);
-/** Removes a place from its queue, if it is in one. Returns the owner of the place that has become
- *  the first; NULL: none has. */
+/** Removes the entry `place` from its key's queue, if it is queued. If that makes another entry the
+ *  first in the queue, returns that entry's owner. Otherwise returns NULL. */
 void *kvi_key_queue_leave(kvi_map *queues, kvi_key_place *place);
 /** Returns the place after this one; NULL: there is none. */
 kvi_key_place *kvi_key_queue_next(const kvi_map *queues, const kvi_key_place *place);

@@ -16,7 +16,7 @@
 const char *kvi_key_text(kvi_slice key, char out[KVI_KEY_TEXT_MAX]);
 
 /** Like kvi_key_text(), for the name of a keyspace or a key that the user must recognize. Truncates
- *  it only if it does not fit into size bytes, which are at least 6. */
+ *  the name only if it does not fit into `size` bytes. `size` must be at least 6. */
 const char *kvi_name_text(kvi_slice name, char *out, size_t size);
 
 #endif

@@ -79,7 +79,8 @@ static void put_value(line *l, const kvi_log_field *f)
     }
 }
 
-/** Returns the minimum length of a field: without its text, or with the longest number. */
+/** Returns the space that a log field needs at least. A text field counts with an empty text, and a
+ *  numeric field with the longest possible number. */
 static size_t least_of(const kvi_log_field *f)
 {
     return strlen(f->name) + (f->text ? sizeof " =\"\"" : sizeof " =18446744073709551615");

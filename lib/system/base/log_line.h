@@ -20,7 +20,7 @@
 
 typedef struct kvi_log_field {
     const char *name; /* NULL: end of the array */
-    const char *text; /* NULL: the value is number */
+    const char *text; /* NULL: the field's value is `number` */
     uint64_t number;
     bool hex; /* format as an id: hexadecimal, with leading zeros */
 } kvi_log_field;

@@ -140,7 +140,8 @@ KVI_NOINLINE static void *close_gap(kvi_map *m, size_t gap, void *value)
     for (size_t at = (gap + 1) & mask; slots[at] != 0; at = (at + 1) & mask) {
         size_t from = kvi_map_home(m, m->entries[slots[at] - 1].key);
 
-        if (((at - from) & mask) >= ((at - gap) & mask)) { /* its home is not in (gap, at] */
+        /* The entry's home slot is not in (gap, at], so it can move into the gap. */
+        if (((at - from) & mask) >= ((at - gap) & mask)) {
             slots[gap] = slots[at];
             slots[at] = 0;
             gap = at;
@@ -161,7 +162,7 @@ void *kvi_map_remove(kvi_map *m, uint64_t key)
     if (entry == 0)
         return NULL;
     value = m->entries[entry - 1].value;
-    if (entry != m->count) { /* the last entry takes its index */
+    if (entry != m->count) { /* move the last entry into the place of the removed one */
         m->entries[entry - 1] = m->entries[m->count - 1];
         for (moved = kvi_map_home(m, m->entries[entry - 1].key); m->slots[moved] != m->count;)
             moved = (moved + 1) & (m->slot_count - 1);
@@ -187,6 +188,6 @@ void kvi_map_count_down(kvi_map *m, uint64_t key)
     uintptr_t count = (uintptr_t)kvi_map_remove(m, key);
     int err = count > 1 ? kvi_map_insert(m, key, (void *)(count - 1)) : KV_OK;
 
-    KVI_ASSERT(count > 0 && err == KV_OK); /* the removed entry has left a free slot */
+    KVI_ASSERT(count > 0 && err == KV_OK); /* the insert reuses the removed entry's slot */
     kvi_map_trim(m);
 }

@@ -19,7 +19,8 @@
 #include "system/base/mem.h"
 
 #define KVI_MAP_COUNT_MAX  (UINT32_C(1) << 30)
-#define KVI_MAP_TRIM_SLOTS 4096u /* most slots that kvi_map_trim() leaves to an empty map */
+/* An empty map keeps at most this many slots after kvi_map_trim(). */
+#define KVI_MAP_TRIM_SLOTS 4096u
 
 typedef struct kvi_map_entry {
     uint64_t key;
@@ -29,7 +30,7 @@ typedef struct kvi_map_entry {
 typedef struct kvi_map {
     const kvi_mem *mem;     /* borrowed, outlives the map */
     kvi_map_entry *entries; /* NULL before the first insert */
-    uint32_t *slots;        /* index of an entry + 1; 0: free */
+    uint32_t *slots; /* hash table; a slot has 1 + an index into `entries`, or 0 if it is free */
     uint32_t count;
     uint32_t slot_count; /* 0 or a power of two */
     uint32_t shift;      /* 64 - log2(slot_count) */
@@ -47,7 +48,7 @@ static inline uint32_t kvi_map_entries_max(uint32_t slot_count)
     return slot_count / 2;
 }
 
-/** Does the work of kvi_map_reserve() if the space is missing. */
+/** The slow path of kvi_map_reserve(), for when the map must grow. */
 int kvi_map_grow(kvi_map *m, uint32_t extra) KVI_NODISCARD;
 
 /** Makes space for `extra` more entries, so that this many inserts cannot fail. Returns KV_OK or
@@ -60,7 +61,8 @@ KVI_NODISCARD static inline int kvi_map_reserve(kvi_map *m, uint32_t extra)
 /** Returns KV_OK or KV_ENOMEM. The key must not be in the map yet, and value must not be NULL. */
 int kvi_map_insert(kvi_map *m, uint64_t key, void *value) KVI_NODISCARD;
 
-/** Inserts like kvi_map_insert(), unless the key is in the map. *found: its value, or NULL. */
+/** Inserts like kvi_map_insert(), unless the key is in the map. Sets *found to the key's existing
+ *  value, or to NULL if it had none. */
 int kvi_map_find_or_insert(kvi_map *m, uint64_t key, void *value, void **found) KVI_NODISCARD;
 
 /** Returns the slot at which the probe for a key begins. Multiplies by 2^64 divided by the golden
@@ -98,9 +100,10 @@ static inline void kvi_map_trim(kvi_map *m)
     kvi_map_init(m, mem);
 }
 
-/* A map can count instead of pointing to objects. It then has the keys whose count is not 0. */
+/* A map can store a counter for each key instead of a pointer. It then contains only the keys whose
+ * count is not 0. */
 
-/** Adds 1 to the count of a key. KV_ENOMEM: only if the count was 0. */
+/** Adds 1 to the count of a key. Can fail with KV_ENOMEM only if the count was 0. */
 int kvi_map_count_up(kvi_map *m, uint64_t key) KVI_NODISCARD;
 /** Subtracts 1 from a count that is not 0. */
 void kvi_map_count_down(kvi_map *m, uint64_t key);

@@ -51,15 +51,16 @@ bool kvi_mem_is_system(const kvi_mem *mem)
 
 #define RECYCLES (KVI_NATIVE_KNOWS_BLOCK_BYTES && !KVI_ADDRESS_SANITIZER)
 
-/* The functions system_…() call the C library, and count the blocks for a meter (meter.h). */
+/* The functions system_…() call the C library, and add the allocated blocks to the count of a
+ * memory meter (meter.h). */
 
 static _Atomic size_t *meter_of(const kvi_mem *mem)
 {
     return mem->recycler ? mem->recycler->taken : NULL;
 }
 
-/* Rounds a size up to a size class of the recycler. Every thread rounds, so that the requested size
- * tells the class of a block. */
+/* Rounds a size up to a size class of the recycler. Threads that do not recycle round too, so that
+ * any block's requested size identifies its class. */
 static size_t rounded(const kvi_mem *mem, size_t bytes)
 {
     if (!mem->recycler || bytes > KVI_RECYCLER_BLOCK_MAX)
@@ -332,7 +333,7 @@ static inline void keep_sized(const kvi_mem *mem, void *ptr, size_t bytes)
 
 void kvi_mem_free_sized(const kvi_mem *mem, void *ptr, size_t bytes)
 {
-#if defined(KVI_CHECK_LOCKS) && KVI_NATIVE_KNOWS_BLOCK_BYTES /* in the builds of the tests */
+#if defined(KVI_CHECK_LOCKS) && KVI_NATIVE_KNOWS_BLOCK_BYTES /* only in test builds */
     KVI_ASSERT(ptr &&
                (!kvi_mem_is_system(mem) || kvi_native_block_bytes(ptr) >= rounded(mem, bytes)));
 #endif

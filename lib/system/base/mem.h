@@ -10,8 +10,8 @@
 
 #include "system/base/base.h"
 
-/** Borrows the host application's allocator, which must outlive the store. Copy it by value or
- *  point to it. */
+/** An allocator that borrows the host application's allocator, which must outlive the store. The
+ *  struct may be copied by value. */
 typedef struct kvi_mem {
     kv_allocator host;
     bool own; /* the functions are those of libkv itself (arena.h), not of the host application */
@@ -29,8 +29,8 @@ bool kvi_mem_is_system(const kvi_mem *mem);
  *  the host application's allocator or a memory checker should see each block. r outlives mem and
  *  its copies. */
 void kvi_mem_recycle(kvi_mem *mem, struct kvi_recycler *r, size_t bytes_max);
-/** Makes this thread the one that reuses blocks, until it calls kvi_mem_leave(). One thread at a
- *  time. */
+/** Makes this thread the one that reuses freed memory blocks, until it calls kvi_mem_leave(). One
+ *  thread at a time. */
 void kvi_mem_enter(const kvi_mem *mem);
 void kvi_mem_leave(const kvi_mem *mem);
 /** Frees the blocks that wait to be reused. No other thread may be between kvi_mem_enter() and
@@ -49,7 +49,7 @@ void *kvi_mem_zalloc(const kvi_mem *mem, size_t count, size_t size) KVI_NODISCAR
  *  old is NULL, allocates a new block. */
 void *kvi_mem_resize(const kvi_mem *mem, void *old, size_t bytes) KVI_NODISCARD;
 
-/** Does the work of kvi_mem_free(). ptr is not NULL. */
+/** The part of kvi_mem_free() that is not inline: frees ptr, which is not NULL. */
 void kvi_mem_free_block(const kvi_mem *mem, void *ptr);
 
 /** Frees a block faster than kvi_mem_free(). bytes is the size with which it was last allocated or

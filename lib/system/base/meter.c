@@ -9,7 +9,7 @@
 
 /** Precedes each block, and keeps it aligned for any type. */
 typedef union meter_head {
-    size_t bytes; /* including the head */
+    size_t bytes; /* size of the block, including this header */
     max_align_t align;
 } meter_head;
 

@@ -4,8 +4,8 @@
  * overlooked.
  *
  * 1. A block is resized and freed through the meter that has allocated it.
- * 2. The budget follows the count when the owner calls kvi_meter_settle(), in steps of
- *    KVI_METER_STEP. So an allocation costs no access to the budget.
+ * 2. The charge to the budget is updated, in steps of KVI_METER_STEP, only when the owner calls
+ *    kvi_meter_settle(). So an allocation costs no access to the budget.
  * 3. No allocation fails because of the budget. The cache gives way instead, and the modules limit
  *    their queues themselves. The holders of the memory may be waiting for a write, so the memory
  *    counts as lent (budget.h) and never blocks a write.
@@ -29,7 +29,7 @@
 #define KVI_METER_IDLE_NS KVI_SECOND_NS
 
 typedef struct kvi_meter {
-    kvi_mem mem; /* allocates from the meter */
+    kvi_mem mem; /* the allocator whose allocations this meter counts */
     kvi_budget *budget;
     /* private */
     const kvi_mem *below;
@@ -45,13 +45,14 @@ void kvi_meter_init(kvi_meter *m, const kvi_mem *below, kvi_budget *budget);
 /** Deinitializes the meter. All its blocks must have been freed. */
 void kvi_meter_deinit(kvi_meter *m);
 
-/** Frees all blocks that are kept for reuse, in two cases: the large ones have been idle for
- *  KVI_METER_IDLE_NS, or the budget is scarce. No other thread may be between kvi_mem_enter() and
- *  kvi_mem_leave(). */
+/** If the large blocks that are kept for reuse have been idle for KVI_METER_IDLE_NS, or if the
+ *  memory budget is nearly used up, frees all kept blocks. No other thread may be between
+ *  kvi_mem_enter() and kvi_mem_leave(). */
 void kvi_meter_trim(kvi_meter *m, uint64_t now_ns);
 
-/** Updates the budget to the current size of the meter's blocks. charged_elsewhere is the part of
- *  that size that the blocks' owners have already charged themselves. The caller holds no lock. */
+/** Updates the charge to the memory budget, to match the current size of the blocks that the meter
+ *  counts. charged_elsewhere is the part of that size that the blocks' owners have already charged
+ *  themselves. The caller holds no lock. */
 void kvi_meter_settle(kvi_meter *m, size_t charged_elsewhere);
 
 #endif

@@ -4,9 +4,9 @@
  * 1. Each number has exactly one text: "0", or an optional "-" and digits of which the first is not
  *    0. So two values are the same number only if they have the same bytes.
  * 2. A request carries the delta of an addition in place of a value, as the bytes of an int64_t in
- *    memory. These never leave the process.
+ *    memory. These bytes never leave the process.
  *
- * Pure, except for the error detail.
+ * The functions have no side effects, except that they set the thread's error message.
  */
 #ifndef KVI_BASE_NUMBER_H
 #define KVI_BASE_NUMBER_H
@@ -19,7 +19,7 @@
 typedef struct kvi_number {
     int64_t value;
     uint8_t len;
-    char text[KVI_NUMBER_LEN_MAX]; /* ends with the last byte, and has no NUL */
+    char text[KVI_NUMBER_LEN_MAX]; /* the digits, aligned to the end of the array, without a NUL */
 } kvi_number;
 
 /** Parses a counter. Returns false unless text is an int64_t in canonical decimal form. */
@@ -42,7 +42,7 @@ const char *kvi_number_try_add(const kvi_slice *value, int64_t delta, kvi_number
 /** Like kvi_number_try_add(), but returns KV_OK or KV_ERANGE, and sets the error detail. */
 int kvi_number_add(const kvi_slice *value, int64_t delta, kvi_number *sum) KVI_NODISCARD;
 
-/** Returns the delta that an addition carries in place of a value, as an int64_t in memory. */
+/** Returns the delta of an add operation. Its `value` holds the delta as a native int64_t. */
 static inline int64_t kvi_number_delta(kvi_slice value)
 {
     int64_t delta;

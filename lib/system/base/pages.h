@@ -22,9 +22,9 @@ void *kvi_pages_alloc(const kvi_mem *mem, size_t bytes, size_t cleared) KVI_NODI
 /** Frees a block of kvi_pages_alloc(), given the same size. NULL is allowed. */
 void kvi_pages_free(const kvi_mem *mem, void *ptr, size_t bytes);
 
-/** Returns the whole pages of a block of kvi_mem_alloc() to the operating system, before the block
- *  is freed. The C library would keep the pages for the thread that has allocated the block. The
- *  contents of the block are undefined afterwards. */
+/** Returns the pages that lie entirely within a block from kvi_mem_alloc() to the operating system,
+ *  before the block is freed. The C library would keep the pages for the thread that has allocated
+ *  the block. The contents of the block are undefined afterwards. */
 void kvi_pages_discard(const kvi_mem *mem, void *ptr, size_t bytes);
 
 #endif

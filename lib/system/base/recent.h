@@ -3,13 +3,14 @@
  * of BBR (Cardwell et al., "BBR: Congestion-based congestion control", 2016).
  *
  * 1. A sample counts for at least KVI_RECENT_NS, and for less than twice that time. Without a
- *    sample that counts, the estimate is the default that the reader passes. So no estimate
- *    outlasts its cause, whether or not traffic goes on.
+ *    sample that counts, the estimate is the default that the reader passes. So an estimate never
+ *    outlives the samples that it is based on, whether or not traffic goes on.
  * 2. The owner uses either the functions for the least sample, or those for the greatest.
  * 3. A zeroed kvi_recent has no sample. A greatest sample of 0, or a least one of UINT64_MAX, is
  *    no sample.
  *
- * Nothing here reads a clock. Times are monotonic. Thread: that of the owner.
+ * Nothing here reads a clock. Times are monotonic. The functions run on the thread of the struct's
+ * owner.
  */
 #ifndef KVI_BASE_RECENT_H
 #define KVI_BASE_RECENT_H
@@ -19,7 +20,7 @@
 #define KVI_RECENT_NS (UINT64_C(1) << 32) /* 4.3 s; a power of two spares a division */
 
 typedef struct kvi_recent {
-    uint64_t period;  /* the number of the period of the last sample */
+    uint64_t period;  /* index of the time period in which the last sample was taken */
     uint64_t best[2]; /* the best sample of `period`, and of the period before it */
 } kvi_recent;
 

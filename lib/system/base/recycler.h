@@ -34,14 +34,15 @@
      (KVI_RECYCLER_BLOCK_MAX - KVI_RECYCLER_FINE_MAX) / KVI_RECYCLER_COARSE)
 
 #define KVI_RECYCLER_LARGE_MIN ((size_t)64 << 10)
-#define KVI_RECYCLER_LARGES    16u /* large blocks kept: for a value and one step's fragments */
+/* Most large blocks kept for reuse; enough for one value and the message fragments of one step. */
+#define KVI_RECYCLER_LARGES    16u
 
 typedef struct kvi_recycler_large {
     void *block;
     size_t bytes;
 } kvi_recycler_large;
 
-/** A recycler that is zeroed, except for its limits, is empty, and no thread uses it. */
+/** A recycler that is zeroed, except for its limits, is empty, and belongs to no thread. */
 typedef struct kvi_recycler {
     _Atomic uintptr_t thread; /* the thread that may use it; 0: none. All threads read this */
     char apart[KVI_CACHE_LINE];
@@ -55,7 +56,7 @@ typedef struct kvi_recycler {
     kvi_recycler_large large[KVI_RECYCLER_LARGES]; /* the oldest first */
 } kvi_recycler;
 
-/** Returns the largest class that a block of this size can serve; 0: none. */
+/** Returns the largest size class that a block of this size can serve; 0: none. */
 static inline size_t kvi_recycler_class_within(size_t bytes)
 {
     if (bytes <= KVI_RECYCLER_FINE_MAX)
@@ -64,7 +65,8 @@ static inline size_t kvi_recycler_class_within(size_t bytes)
     return bytes < KVI_RECYCLER_CLASSES ? bytes : 0;
 }
 
-/** Returns the smallest class that serves a request for 1 to KVI_RECYCLER_BLOCK_MAX bytes. */
+/** Returns the smallest size class that can serve a request for 1 to KVI_RECYCLER_BLOCK_MAX
+ *  bytes. */
 static inline size_t kvi_recycler_class_for(size_t bytes)
 {
     if (bytes <= KVI_RECYCLER_FINE_MAX)
@@ -86,13 +88,14 @@ static inline void *kvi_recycler_take(kvi_recycler *r, size_t size_class)
 
     if (block) {
         memcpy(&r->lists[size_class], block, sizeof block);
-        KVI_PREFETCH(r->lists[size_class]); /* after a burst, the lists have left the cache */
+        /* After a burst, the listed blocks are no longer in the CPU cache. */
+        KVI_PREFETCH(r->lists[size_class]);
         r->bytes -= kvi_recycler_class_bytes(size_class);
     }
     return block;
 }
 
-/** Keeps a block. Returns false if there is no space for it. */
+/** Keeps a freed block for reuse. Returns false if there is no space for it. */
 static inline bool kvi_recycler_keep(kvi_recycler *r, size_t size_class, void *block)
 {
     size_t bytes = r->bytes + kvi_recycler_class_bytes(size_class);

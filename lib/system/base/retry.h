@@ -8,7 +8,7 @@
  * 2. A zeroed kvi_retry has not been tried yet, and is due at once.
  * 3. A retry never gives up by itself. Its owner compares `tries` with a limit of its own.
  *
- * Nothing here reads a clock. Thread: that of the owner.
+ * Nothing here reads a clock. The functions run on the thread of the kvi_retry's owner.
  */
 #ifndef KVI_BASE_RETRY_H
 #define KVI_BASE_RETRY_H
@@ -23,7 +23,7 @@
  *  0 < first_ns <= max_ns <= KVI_BACKOFF_UNLIMITED_NS. */
 typedef struct kvi_backoff {
     uint64_t first_ns, max_ns;
-    bool by_half; /* a pause is only one and a half times the previous one */
+    bool by_half; /* each pause is 1.5 times the previous one, instead of twice */
 } kvi_backoff;
 
 typedef struct kvi_retry {
@@ -31,7 +31,7 @@ typedef struct kvi_retry {
     uint64_t due_ns;
     /* The pause after the last try; 0: the next pause is the first. */
     uint64_t pause_ns;
-    /* When the last try was made; 0: there is none, or the next one is no repetition of it. */
+    /* When the last try was made; 0: there was none, or the next try does not repeat it. */
     uint64_t sent_ns;
     /* The tries since the last reset. The count stops at UINT32_MAX. */
     uint32_t tries;
@@ -45,8 +45,8 @@ static inline uint64_t kvi_backoff_next_ns(kvi_backoff b, uint64_t pause_ns)
     return kvi_min_u64(pause_ns + (b.by_half ? pause_ns / 2 : pause_ns), b.max_ns);
 }
 
-/** Returns the pause that follows `earlier` other pauses. It is for owners that keep only a
- *  count. */
+/** Returns the length of the next backoff pause, after `earlier` pauses. For callers that store
+ *  only the number of their retries. */
 static inline uint64_t kvi_backoff_ns(kvi_backoff b, uint64_t earlier)
 {
     uint64_t pause_ns = b.first_ns;
@@ -57,7 +57,7 @@ static inline uint64_t kvi_backoff_ns(kvi_backoff b, uint64_t earlier)
 }
 
 /** Returns a random pause from a half to one and a half times kvi_backoff_ns(), so that nodes that
- *  have collided do not collide again. Draws one number. */
+ *  have collided do not collide again. Draws one number from rng. */
 static inline uint64_t kvi_backoff_jittered_ns(kvi_backoff b, uint64_t earlier, kvi_rng *rng)
 {
     uint64_t pause_ns = kvi_backoff_ns(b, earlier);

@@ -4,7 +4,7 @@
  *
  * 1. The same seed gives the same numbers on every machine.
  * 2. A probability of 0 or 1 draws no number, so that disabling one feature does not change the
- *    numbers that others get.
+ *    numbers that other features get.
  *
  * Not for secrets: one output reveals all later ones. One thread at a time.
  */

@@ -1,5 +1,6 @@
 /*
- * A shared buffer: large bytes that several holders keep alive, instead of a copy for each.
+ * A shared buffer: large bytes that several holders keep alive, so that no holder needs its own
+ * copy.
  *
  * 1. The bytes do not change or move while a holder has a reference.
  * 2. The last kvi_shared_unref() frees them. Their allocator outlives all holders.
@@ -12,7 +13,7 @@
 #include "system/base/buf.h"
 
 /** Buffers shorter than this are copied instead of shared. Such a copy takes a few microseconds,
- *  and ties no lifetimes together. */
+ *  and does not keep the original buffer alive. */
 #define KVI_SHARED_MIN ((size_t)128 << 10)
 
 typedef struct kvi_shared {
@@ -31,7 +32,7 @@ static inline kvi_shared *kvi_shared_ref(kvi_shared *s)
     return s;
 }
 
-/** Does the work of kvi_shared_unref(). */
+/** The part of kvi_shared_unref() that is not inline: drops a reference to s, which is not NULL. */
 void kvi_shared_drop(kvi_shared *s);
 
 /** Drops a reference. The last one frees the bytes. NULL is allowed. */

@@ -4,10 +4,10 @@
  * 1. A fast path leaves exactly the state that the general code leaves: the same messages, writes,
  *    timers and random numbers. Only the use of memory may differ.
  * 2. A fast path calls kvi_shortcut() as its last condition, when all others hold. So a test can
- *    switch the fast path off and compare the runs of a seed, and can count how often the fast path
- *    was taken (tests/sim/cluster/swarm/swarm.h).
+ *    switch the fast path off and compare simulations of the same seed with and without it, and can
+ *    count how often the fast path was taken (tests/sim/cluster/swarm/swarm.h).
  *
- * Thread: the simulator's. A store on a real machine has no kvi_shortcuts.
+ * Used on the simulator's thread. A store on a real machine has no kvi_shortcuts.
  */
 #ifndef KVI_BASE_SHORTCUT_H
 #define KVI_BASE_SHORTCUT_H
@@ -31,8 +31,8 @@ typedef struct kvi_shortcuts {
     uint64_t applied[KVI_SHORTCUTS];
 } kvi_shortcuts;
 
-/** Returns whether to take a fast path that applies. Only a test can switch one off. s:
- *  kvi_os_env.shortcuts or kvi_cluster.shortcuts. */
+/** Called where the fast path `which` is possible. Returns true unless a test has switched the fast
+ *  paths off. s is kvi_os_env.shortcuts or kvi_cluster.shortcuts. */
 static inline bool kvi_shortcut(kvi_shortcuts *s, enum kvi_shortcut which)
 {
     if (KVI_LIKELY(!s))

@@ -43,7 +43,7 @@ static inline int kvi_bytes_cmp(const uint8_t *a, const uint8_t *b, size_t n)
         x = kvi_get_be64(a + i);
         y = kvi_get_be64(b + i);
     }
-    /* Compare the last eight bytes; some of them are known to be equal. */
+    /* Compare the last eight bytes; they overlap bytes that were already found equal. */
     if (x == y && i > 0 && i < n) {
         x = kvi_get_be64(a + n - sizeof x);
         y = kvi_get_be64(b + n - sizeof y);

@@ -27,10 +27,12 @@
 
 #include "system/base/base.h"
 
-#define KVI_STRUCT_SIZE_MIN  8u             /* size and flags */
+/* The size of the fields `size` and `flags`, with which every public struct begins. */
+#define KVI_STRUCT_SIZE_MIN  8u
 #define KVI_STRUCT_SIZE_UNIT sizeof(void *) /* every public struct's size is a multiple of it */
 
-/** Returns whether size may be that of the same struct in this or an older kv.h. */
+/** Returns whether `size` is a possible size of the struct in the current kv.h or in an older
+ *  one. */
 static inline bool kvi_struct_size_valid(uint32_t size, size_t known_size)
 {
     return size >= KVI_STRUCT_SIZE_MIN && size <= known_size && size % KVI_STRUCT_SIZE_UNIT == 0;
@@ -43,8 +45,8 @@ static inline bool kvi_struct_is_current(const void *given, size_t known_size)
     return !given || *(const uint32_t *)given == known_size;
 }
 
-/** Copies a program's struct to own and sets the fields that it lacks to 0. Returns own, or given
- *  if its size does not fit. */
+/** Copies the application's struct `given` to `own`, and zeroes the fields that `given` lacks.
+ *  Returns `own`. If `given` has an unsupported size, returns `given` instead. */
 void *kvi_struct_copy_in(const void *given, void *own, size_t known_size);
 
 /** Implements KVI_CURRENT_STRUCT(). */

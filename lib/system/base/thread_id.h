@@ -1,5 +1,6 @@
 /*
- * Tells threads apart, without thread-local variables, which cost a call in a shared library.
+ * Identifies the calling thread. It avoids thread-local variables, because in a shared library each
+ * access to one costs a function call.
  */
 #ifndef KVI_BASE_THREAD_ID_H
 #define KVI_BASE_THREAD_ID_H

@@ -15,7 +15,8 @@
 
 #include "system/base/base.h"
 
-/** Returns the previous state, for kvi_os_cancel_restore(). */
+/** Defers the cancellation of this thread. Returns the previous state, for
+ *  kvi_os_cancel_restore(). */
 int kvi_os_cancel_defer(void) KVI_NODISCARD;
 void kvi_os_cancel_restore(int state);
 

@@ -25,7 +25,7 @@ typedef struct kvi_os_env {
     kv_log_fn *log;        /* NULL: no log */
     void *log_user;
     kvi_shortcuts *shortcuts; /* NULL except in tests */
-    /* NULL except in tests, which get the key and the nonce of each encryption. */
+    /* NULL except in tests. Called with the key and the nonce of each encryption. */
     void (*nonce_used)(const uint8_t *key, const uint8_t *nonce);
 } kvi_os_env;
 

@@ -22,7 +22,7 @@ void kvi_os_event_deinit(kvi_os_event *e)
     KVI_ASSERT(atomic_load_explicit(&e->state, memory_order_relaxed) != ASLEEP);
 }
 
-/* Returns false if the event is set already. */
+/* Marks the waiter as sleeping. Returns false if the event is set already. */
 static bool fall_asleep(kvi_os_event *e)
 {
     uint32_t pending = PENDING;
@@ -45,7 +45,7 @@ static void sleep_until_set(kvi_os_event *e)
 }
 #else
 /* Signals while holding the lock. The waiter cannot return, and free the event, before the lock is
- * released. So it may have to sleep a second time, for the lock. */
+ * released. The cost is that the waiter may have to sleep a second time, to get the lock. */
 static void wake(kvi_os_event *e)
 {
     kvi_os_mutex_lock(&e->lock);

@@ -31,7 +31,8 @@ typedef struct kvi_os_event {
 void kvi_os_event_init(kvi_os_event *e);
 void kvi_os_event_deinit(kvi_os_event *e);
 void kvi_os_event_set(kvi_os_event *e, int result);
-/** Returns whether kvi_os_event_wait() would return at once. For the waiter. */
+/** Returns whether kvi_os_event_wait() would return at once. Called by the thread that waits for
+ *  e. */
 bool kvi_os_event_is_set(const kvi_os_event *e);
 
 /** Waits briefly for an event that is expected within microseconds, for as long as exec lets

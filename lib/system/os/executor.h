@@ -33,7 +33,8 @@ typedef struct kvi_os_job {
     void (*fn)(void *user);
     void *user;
     bool urgent;
-    /* If `delays` is set: monotonic time before which the job must not begin, or 0. */
+    /* If the executor supports delayed jobs (`delays`): monotonic time before which the job must
+     * not begin, or 0. */
     uint64_t due_ns;
 } kvi_os_job;
 
@@ -46,34 +47,38 @@ struct kvi_os_executor_ops {
      * other thread may need this processor; the caller should then sleep. iteration counts the
      * calls of this wait from 0. */
     bool (*linger)(kvi_os_executor *e, uint32_t iteration);
-    /* Submits a timer. Its link must be initialized. It must not be waiting already, and is never
-     * passed to submit(). Optional: if this and cancel are NULL, no timer ever begins. */
+    /* Submits a timer. Its link must be initialized. The timer must not be waiting already, and
+     * must never be passed to submit(). Optional: if submit_after and cancel are NULL, no timer
+     * ever fires. */
     void (*submit_after)(kvi_os_executor *e, kvi_os_job *timer, uint64_t delay_ns);
-    /* Removes a timer. Returns false if it is not waiting: its fn may then be about to begin. */
+    /* Removes a timer. Returns false if the timer is not waiting. Its fn may then be about to
+     * run. */
     bool (*cancel)(kvi_os_executor *e, kvi_os_job *timer);
 };
 
 struct kvi_os_executor {
     const struct kvi_os_executor_ops *ops;
-    /* Maximum bytes that a job processes in one run; 0: as many as throughput requires. */
+    /* Maximum bytes that a job processes in one run; 0: no limit, so jobs choose their size for
+     * throughput. */
     uint32_t slice;
     /* If this is set, a job that has to wait sets due_ns and submits itself again; it never
      * sleeps. */
     bool delays;
 };
 
-/** Calls linger() if the executor has it. *iteration must be 0 before the first call. */
+/** Spins briefly by calling the executor's linger(). Returns the result of linger(), or false if
+ *  the executor has no such function. *iteration must be 0 before the first call. */
 static inline bool kvi_os_spin(kvi_os_executor *e, uint32_t *iteration)
 {
     return e->ops->linger && e->ops->linger(e, (*iteration)++);
 }
 
-#define KVI_OS_SLICE (16u << 10) /* bytes per run of a job if the application steps it */
+#define KVI_OS_SLICE (16u << 10) /* bytes that a job processes at a time if kv_step() runs it */
 
 #define KVI_OS_POOL_MAX 16
 
-/** Creates a pool of 1 to KVI_OS_POOL_MAX threads, in which all signals are blocked except those of
- *  a crash. kvi_os_pool_free() stops and frees it. */
+/** Creates a pool of 1 to KVI_OS_POOL_MAX threads, in which all signals are blocked except those
+ *  that a crash raises. kvi_os_pool_free() stops and frees it. */
 int kvi_os_pool_new(const kvi_mem *mem, unsigned threads, kvi_os_executor **out) KVI_NODISCARD;
 
 /** Waits until each thread of the pool has its name and its scheduling policy. */
@@ -100,7 +105,7 @@ int kvi_os_step_executor_new(const kvi_mem *mem, kvi_os_clock *clock, kvi_os_not
 
 #define KVI_OS_STEP_HELP_NS (10 * KVI_MS_NS)
 
-/** NULL is allowed. */
+/** Frees the executor. exec may be NULL. */
 void kvi_os_step_executor_free(kvi_os_executor *exec);
 
 /** Runs one job that is due. Returns false if there was none. Never sleeps. */

@@ -50,12 +50,12 @@ static inline bool kvi_os_forked(const kvi_os_fork_detector *f)
     return KVI_LIKELY(f->page) ? *f->page != 1 : kvi_os_forked_by_pid(f);
 }
 
-/** Enters fd into the table of descriptors that forked children close, or removes it. Any
- *  thread. */
+/** If `yes` is set, adds fd to the table of descriptors that forked children close. Otherwise
+ *  removes fd from that table. Any thread. */
 void kvi_os_fork_set_close(int fd, bool yes);
 
-/** Records that the host application polls fd. Does nothing if fd is not in the table. Any
- *  thread. */
+/** Records that the host application polls fd. Does nothing if fd is not in the table of the
+ *  library's descriptors. Any thread. */
 void kvi_os_fork_polled(int fd);
 
 #endif

@@ -53,6 +53,7 @@ int kvi_os_dir_sync_file(kvi_os_dir *dir, const char *name)
     if (err)
         return err;
     err = file->ops->sync(file);
-    (void)file->ops->close(file); /* nothing was written through it */
+    /* Nothing was written through this handle, so an error loses nothing. */
+    (void)file->ops->close(file);
     return err;
 }

@@ -52,10 +52,11 @@ enum kvi_os_open {
 /** The process that holds the lock: another one, or this one through another handle. */
 enum kvi_os_locked { KVI_OS_LOCKED_BY_OTHER, KVI_OS_LOCKED_BY_US };
 
-/** What a name in a directory refers to. A link that is not followed is special. */
+/** What a name in a directory refers to. A symbolic link that is not followed has the type
+ *  KVI_OS_SPECIAL. */
 typedef struct kvi_os_entry {
     enum { KVI_OS_ABSENT, KVI_OS_REGULAR, KVI_OS_SPECIAL /* directory, link, pipe … */ } type;
-    uint64_t size; /* of a regular file, also of one that a special link leads to; otherwise 0 */
+    uint64_t size; /* size of a regular file, even if the name is a link to it; otherwise 0 */
     /* The other fields are 0 if they are unknown, or if the name is absent. */
     uint64_t links; /* number of the file's names, in all directories */
     uint64_t id;    /* differs among files that exist at the same time (st_ino) */
@@ -64,7 +65,7 @@ typedef struct kvi_os_entry {
     uint64_t changed_ns;
 } kvi_os_entry;
 
-/** The name by which stat describes the directory itself. */
+/** Pass this name to stat to describe the directory itself. */
 #define KVI_OS_NAME_SELF "."
 
 typedef void kvi_os_list_fn(void *user, const char *name);
@@ -77,16 +78,17 @@ struct kvi_os_map_ops {
     /* Tries to map a file that was opened with KVI_OS_READ, at its current size. Called once,
      * before other threads use the file. */
     void (*map)(kvi_os_file *f);
-    /* Returns the address of these bytes, and of no others, or NULL if they are not mapped. Using
-     * them may wait for the disk. */
+    /* Returns the address of these bytes, or NULL if they are not mapped. The address is valid only
+     * for this range. Reading the bytes may wait for the disk. */
     const uint8_t *(*bytes)(kvi_os_file *f, uint64_t offset, size_t len);
     /* Prepares a range of a writable file for the `store` operation: maps the file, and gives the
      * range its memory and disk space (MADV_POPULATE_WRITE). The file must not grow afterwards.
      * Returns false if that fails, if the range exceeds the file, or if the file system needs new
-     * disk space for each overwrite. One thread at a time populates and stores. */
+     * disk space for each overwrite. Only one thread at a time may call `populate` and `store`. */
     bool (*populate)(kvi_os_file *f, uint64_t offset, size_t len);
     /* Copies data into a populated range. The effect is that of write, except that an interruption
-     * may leave any subset of the bytes. KV_EIO: a simulated process has ended. */
+     * may leave any subset of the bytes. Fails only in the simulator, with KV_EIO, if the simulated
+     * process has ended. */
     int (*store)(kvi_os_file *f, uint64_t offset, const void *data, size_t len);
 };
 
@@ -125,7 +127,7 @@ struct kvi_os_file_ops {
      * never waits for the disk. Returns false otherwise, and after any error. */
     bool (*read_cached)(kvi_os_file *f, uint64_t offset, void *buf, size_t len);
     /* Optional (NULL: not supported). Hints that the file will not be read soon: the page cache may
-     * drop the pages that it takes to be on disk. Makes nothing durable (POSIX_FADV_DONTNEED). */
+     * drop the file's clean pages. Makes nothing durable (POSIX_FADV_DONTNEED). */
     void (*evict)(kvi_os_file *f);
     const struct kvi_os_map_ops *mapping; /* optional (NULL: not supported) */
     /* Optional (NULL: not needed). Sets the name in error details after the file was renamed. No
@@ -143,11 +145,11 @@ struct kvi_os_dir_ops {
     int (*rename)(kvi_os_dir *d, const char *from, const char *to);
     int (*unlink)(kvi_os_dir *d, const char *name);
     /* Optional (NULL: not supported). Creates a hard link with the same name in the directory `to`,
-     * which is a different directory opened through the same file system object. The file is not
-     * written to after that. The name is on disk after a sync of `to`. KV_EEXIST: the name exists.
-     * KV_ENOTSUP: the two directories cannot share a file, so copy it instead.
-     * KV_ECONFLICT: this one file must be copied. Either it is a symbolic link, or `to` is locked
-     * and gives its new files other permissions. */
+     * which is a different directory opened through the same file system object. The file must not
+     * be written after that. The name is on disk after a sync of `to`. KV_EEXIST: the name exists.
+     * KV_ENOTSUP: the two directories cannot share a file, so copy it instead. KV_ECONFLICT: this
+     * one file must be copied. Either it is a symbolic link, or `to` is locked and gives its new
+     * files other permissions. */
     int (*link)(kvi_os_dir *d, const char *name, kvi_os_dir *to);
     /* Calls fn for each name except "." and "..", in no particular order. The names include files
      * of other programs and may have any length. A name that is created, renamed or unlinked
@@ -178,8 +180,8 @@ struct kvi_os_dir_ops {
     /* Optional (NULL: not needed). Writes the name of the directory itself to disk, by a sync of
      * its parent. The parent's own name is not synced. */
     int (*sync_name)(kvi_os_dir *d);
-    /* Describes a name, or KVI_OS_NAME_SELF. Needs no descriptor, and no permission for the file.
-     * A missing name is no error. */
+    /* Describes the directory entry `name`, or the directory itself for KVI_OS_NAME_SELF. Needs no
+     * descriptor, and no permission for the file. A missing name is no error. */
     int (*stat)(kvi_os_dir *d, const char *name, kvi_os_entry *out);
     /* Like rename, but returns KV_EEXIST if `to` exists. On a file system that cannot check this
      * within the rename, it is checked immediately before. */
@@ -192,16 +194,19 @@ struct kvi_os_dir_ops {
     int (*probe)(kvi_os_dir *d, const char *name, uint64_t most, bool may_write, uint64_t *bytes);
 };
 
-/** A file of the application that has a key. It may be anywhere, and links to it are followed. */
+/** A file of the application that contains an encryption key. It may be anywhere, and links to it
+ *  are followed. */
 typedef struct kvi_os_key_file {
     const char *path;
-    const char *label; /* names the file in error details, because path may be a key by mistake */
+    /* Names the file in error details, because the caller may have passed the key itself as
+     * `path`. */
+    const char *label;
 } kvi_os_key_file;
 
 struct kvi_os_key_file_ops {
-    /* Reads up to cap bytes from the start of the file. It may be a pipe, whose writer is waited
-     * for. Sets *stamp to a number that changes when the file is written, moved or replaced, or to
-     * 0 if it is not a regular file. */
+    /* Reads up to cap bytes from the start of the file. The file may be a pipe; the call then waits
+     * for its writer. Sets *stamp to a number that changes when the file is written, moved or
+     * replaced, or to 0 if it is not a regular file. */
     int (*read)(kvi_os_fs *fs, const kvi_os_key_file *file, void *buf, size_t cap, size_t *len,
                 uint64_t *stamp);
     /* Writes a regular file to disk, and the names of all directories and links that lead to it.
@@ -218,7 +223,7 @@ struct kvi_os_key_file_ops {
 struct kvi_os_fs_ops {
     /* Opens the directory path, which may contain symbolic links. create: if the directory is
      * missing, creates it (one level only) and syncs its parent. Sets *created to whether it
-     * did. A directory that it finds may not be on disk yet. */
+     * did. If the directory already exists, its name may not be synced yet. */
     int (*open_dir)(kvi_os_fs *fs, const char *path, bool create, bool *created, kvi_os_dir **out);
     const struct kvi_os_key_file_ops *key_files; /* NULL for files in memory */
 };
@@ -244,8 +249,8 @@ typedef struct kvi_os_fs_posix {
 } kvi_os_fs_posix;
 void kvi_os_fs_posix_init(kvi_os_fs_posix *fs, const kvi_mem *mem);
 
-/** Removes a directory of the operating system if it can. One that has files, is a mount point or
- *  is named by a link stays. */
+/** Removes a directory of the operating system if it can. The directory stays if it has files, is a
+ *  mount point, or is named through a link. */
 void kvi_os_posix_remove_empty_dir(const char *path);
 
 /** Files in memory. Their bytes are charged to the budget (KVI_BUDGET_FILE), and a write that does
@@ -272,9 +277,9 @@ void kvi_os_dir_unlink_quietly(kvi_os_dir *dir, const char *name);
 /** Syncs the file with this name, whichever process has written it. */
 int kvi_os_dir_sync_file(kvi_os_dir *dir, const char *name) KVI_NODISCARD;
 
-/** Calls sync_name, if the directory has it. Call it before a store is created in a directory that
- *  open_dir has not created: the program that created the directory may not have synced its
- *  name. */
+/** Syncs the directory's own name, if its implementation has sync_name. Call this before a store is
+ *  created in a directory that open_dir has not created: the program that created the directory may
+ *  not have synced its name. */
 int kvi_os_dir_sync_name(kvi_os_dir *dir) KVI_NODISCARD;
 
 #endif

@@ -272,7 +272,7 @@ static int mem_dir_sync(kvi_os_dir *base)
 }
 
 /* Always succeeds in locking, because no other handle can open this directory. Creates the lock
- * file only so that it is listed. */
+ * file only so that it appears in directory listings. */
 static int mem_lock(kvi_os_dir *base, const char *name, enum kvi_os_locked *locked_by)
 {
     mem_dir *d = (mem_dir *)(void *)base;

@@ -75,7 +75,8 @@ static int fill_slot(kvi_os_mem_bytes *b, kvi_os_mem_slot *slot, size_t bytes, v
     return KV_OK;
 }
 
-/* Returns the table of a chunk and replaces *chunk by the index within that table. */
+/* Returns the number of the table that holds a chunk, and replaces *chunk by the index within that
+ * table. */
 static unsigned find_table(size_t *chunk)
 {
     unsigned table = 0;

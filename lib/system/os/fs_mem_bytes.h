@@ -25,7 +25,7 @@
 #define KVI_OS_MEM_CHUNK  ((size_t)16 << 10)
 #define KVI_OS_MEM_TABLES 20
 #define KVI_OS_MEM_SLOTS  ((size_t)64) /* slots of the first table */
-/** Maximum file size that the tables can address: one tebibyte. */
+/** Maximum file size that the tables of chunk pointers can address: one tebibyte. */
 #define KVI_OS_MEM_FILE_MAX \
     (((UINT64_C(1) << KVI_OS_MEM_TABLES) - 1) * KVI_OS_MEM_SLOTS * KVI_OS_MEM_CHUNK)
 

@@ -20,7 +20,7 @@ enum kvi_os_rank {
     KVI_RANK_MANIFEST = 1, /* lsm: appends to the manifest */
     KVI_RANK_SYNC,         /* lsm: group commit */
     KVI_RANK_LOG_SYNC,     /* lsm: log syncs */
-    KVI_RANK_WRITE,        /* lsm: write order */
+    KVI_RANK_WRITE,        /* lsm: the lock that orders writes */
     KVI_RANK_BALLAST,      /* lsm: the files that reserve disk space */
     KVI_RANK_SNAPSHOT,     /* lsm: live snapshots */
     KVI_RANK_TABLES,       /* lsm: open tables */

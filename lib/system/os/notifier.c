@@ -1,5 +1,5 @@
 /*
- * A flag to wait for; see the header for the contract.
+ * A flag that threads can wait for; see the header for the contract.
  *
  * The lock protects set, fd and tx_fd. If there is a descriptor, it is readable exactly while the
  * flag is set.

@@ -22,7 +22,7 @@
 
 #define KVI_OS_NOTIFIER_FOREVER UINT64_MAX
 
-/** In the caller's memory; private. */
+/** The caller allocates the struct. Its fields are private. */
 typedef struct kvi_os_notifier {
     kvi_os_mutex lock;
     kvi_os_cond cond;
@@ -34,7 +34,7 @@ typedef struct kvi_os_notifier {
 /** Initializes the flag, which is not set. Cannot fail, because no descriptor is needed yet. */
 void kvi_os_notifier_open(kvi_os_notifier *w);
 
-/** Destroys the flag. No thread may use it or poll its descriptor any more. */
+/** Destroys the notifier. No thread may use it or poll its descriptor any more. */
 void kvi_os_notifier_close(kvi_os_notifier *w);
 
 void kvi_os_notifier_set(kvi_os_notifier *w);

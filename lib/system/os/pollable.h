@@ -13,7 +13,8 @@ void kvi_os_pollable_close(int fd, int tx_fd);
 void kvi_os_pollable_fill(int tx_fd);
 void kvi_os_pollable_drain(int fd);
 
-/** Polls any descriptor as a host does. wait_ns is rounded down to milliseconds. */
+/** Returns whether fd is readable, polling it as a host application would. wait_ns is rounded down
+ *  to milliseconds. */
 bool kvi_os_readable(int fd, uint64_t wait_ns);
 
 #endif

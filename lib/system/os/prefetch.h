@@ -1,12 +1,13 @@
 /*
- * Prefetches a range of any length, in hints that the system follows. Any thread.
+ * Prefetches a file range of any length, split into hints small enough that the operating system
+ * honours them. Any thread.
  */
 #ifndef KVI_OS_PREFETCH_H
 #define KVI_OS_PREFETCH_H
 
 #include "system/os/fs.h"
 
-/* Linux limits each hint to about the read-ahead of the device. */
+/* Linux limits each prefetch hint to about the device's read-ahead size. */
 #define KVI_OS_PREFETCH_STEP (UINT64_C(128) << 10)
 
 /** Starts to read [from, to), if the file supports that. */

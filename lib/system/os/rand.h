@@ -12,8 +12,8 @@ struct kvi_os_rand {
     int (*fill)(kvi_os_rand *r, void *buf, size_t len); /* returns KV_OK or KV_EIO */
 };
 
-/** Draws numbers. The same bytes give the same numbers in either byte order, as a simulation
- *  needs. */
+/** Draws random numbers. The same random bytes give the same numbers on machines of either byte
+ *  order, as a simulation needs. */
 static inline int kvi_os_rand_numbers(kvi_os_rand *r, uint64_t *numbers, size_t count)
 {
     int err = r->fill(r, numbers, count * sizeof *numbers);

@@ -8,7 +8,7 @@
 #ifdef KVI_CHECK_LOCKS
 
 static thread_local const kvi_os_mutex *held[KVI_RANK_LEAF + 1];
-static thread_local uint32_t held_ranks; /* bit n is set if held[n] is */
+static thread_local uint32_t held_ranks; /* bit n is set if held[n] is a held mutex */
 
 void kvi_os_ranks_lock(const kvi_os_mutex *m)
 {

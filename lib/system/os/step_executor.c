@@ -52,7 +52,8 @@ static void note_due(step_exec *s)
     s->due_ns = least_due(&s->ordinary, least_due(&s->urgent, kvi_os_timers_next(&s->timers)));
 }
 
-/* Calls notify last, and does not access the job then: another thread may have run and freed it. */
+/* Calls `notify` as its last step. By then another thread may have run and freed the job, so the
+ * job is not accessed any more. */
 static void step_submit(kvi_os_executor *e, kvi_os_job *job)
 {
     step_exec *s = step_exec_of(e);
@@ -110,7 +111,8 @@ static kvi_os_job *first_due(const step_exec *s, const kvi_list *queue, uint64_t
     return NULL;
 }
 
-/** Like first_due(), for both queues and the timers. Timers do not lower *next. */
+/** Returns a job that is due from either queue or from the timers, as first_due() does for one
+ *  queue. Timers do not lower *next. */
 static kvi_os_job *next_due(const step_exec *s, uint64_t *next)
 {
     kvi_os_job *job;

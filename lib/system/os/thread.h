@@ -58,8 +58,8 @@ KVI_NODISCARD static inline int kvi_os_thread_start(kvi_os_thread *t, const char
 /** Waits until fn has returned. The caller holds no lock that fn takes. */
 void kvi_os_thread_join(kvi_os_thread *t);
 
-/** Returns whether the caller runs on this thread. Valid inside fn, and on any other thread from
- *  when this one is ready until it is joined. */
+/** Returns whether the caller runs on the thread t. May be called inside t's function, and on any
+ *  other thread from when t is ready until t is joined. */
 bool kvi_os_thread_is_self(const kvi_os_thread *t);
 
 /** The cheap side of an asymmetric memory barrier, for threads that check a flag often. It costs

@@ -9,8 +9,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* 1: the calls that only Linux has are used. With KVI_SUBSTITUTES, Linux runs the code of macOS and
- * FreeBSD instead, so that the tests reach it. */
+/* KVI_LINUX is 1 if the calls that only Linux has are used. With KVI_SUBSTITUTES, Linux runs the
+ * code of macOS and FreeBSD instead, so that the tests cover that code. */
 #if defined(__linux__) && !defined(KVI_SUBSTITUTES)
 #define KVI_LINUX 1
 #else
@@ -27,7 +27,8 @@
 #define KVI_NATIVE_KNOWS_BLOCK_BYTES  1
 #define kvi_native_block_bytes(block) malloc_usable_size(block)
 #elif defined(__APPLE__)
-size_t malloc_size(const void *block); /* its header does not compile with _POSIX_C_SOURCE */
+/* Declared here, because its header does not compile with _POSIX_C_SOURCE. */
+size_t malloc_size(const void *block);
 #define KVI_NATIVE_KNOWS_BLOCK_BYTES  1
 #define kvi_native_block_bytes(block) malloc_size(block)
 #else

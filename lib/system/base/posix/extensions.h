@@ -1,5 +1,6 @@
 /*
- * Makes the headers of the system declare its calls beyond POSIX. A source includes this first.
+ * Makes the system's headers declare their non-POSIX functions too. A source file must include this
+ * header first.
  */
 #ifndef KVI_BASE_EXTENSIONS_H
 #define KVI_BASE_EXTENSIONS_H

@@ -1,6 +1,7 @@
 /*
- * Large blocks on Windows; see base/pages.h for the contract. They have no huge pages, which need a
- * privilege there. A block counts toward the machine's commit limit even before it is used.
+ * Large blocks on Windows; see base/pages.h for the contract. They do not use huge pages, because
+ * those need a special privilege on Windows. A block counts toward the machine's commit limit even
+ * before it is used.
  */
 #include "system/base/pages.h"
 

@@ -28,16 +28,17 @@ uint32_t kvi_os_descriptors_max(void)
     return (uint32_t)limit.rlim_cur;
 }
 
-/* Opens a placeholder at the lowest free number. Returns false if it cannot. */
+/* Opens /dev/null as a placeholder, at the lowest free descriptor number. Returns false if it
+ * cannot. */
 static bool add_placeholder(void)
 {
     int cancel = kvi_os_cancel_defer(), fd = open("/dev/null", PLACEHOLDER_FLAGS);
 
     if (fd < 0) /* a chroot may have no /dev */
         fd = open("/", PLACEHOLDER_FLAGS);
-    if (fd < 0) /* O_PATH is optional (refusal.h) */
+    if (fd < 0) /* the system may refuse O_PATH (refusal.h) */
         fd = open("/dev/null", O_RDONLY | O_CLOEXEC);
-    if (fd > STDERR_FILENO) /* another thread has taken the number */
+    if (fd > STDERR_FILENO) /* another thread has meanwhile taken the free standard descriptor */
         (void)close(fd);
     kvi_os_cancel_restore(cancel);
     return fd >= 0;
@@ -59,7 +60,8 @@ int kvi_os_descriptors_above_standard(int fd)
         return fd;
     cancel = kvi_os_cancel_defer();
     above = fcntl(fd, F_DUPFD_CLOEXEC, STDERR_FILENO + 1);
-    errnum = errno == EINVAL ? EMFILE : errno; /* EINVAL: the limit allows no higher number */
+    /* EINVAL: the descriptor limit allows no number above stderr. */
+    errnum = errno == EINVAL ? EMFILE : errno;
     (void)close(fd);
     kvi_os_cancel_restore(cancel);
     errno = errnum;

@@ -39,7 +39,8 @@ static const char *text_of_gnu(const char *result, const char *buffer)
 const char *kvi_os_errno_format(int errnum, kvi_os_errno_text *to)
 {
     char buffer[sizeof to->text];
-    /* The first call is not evaluated: its type selects the function. */
+    /* The first strerror_r() is not evaluated. Its return type selects the POSIX or the GNU
+     * variant. */
     const char *text = _Generic(strerror_r(errnum, buffer, sizeof buffer), int
                                 : text_of_posix, default
                                 : text_of_gnu)(strerror_r(errnum, buffer, sizeof buffer), buffer);

@@ -1,6 +1,6 @@
 /*
  * Detects forks, and keeps the table of descriptors that a child closes; see the header for the
- * contract. Also keeps the pool of os/descriptors.h, which a child empties.
+ * contract. Also keeps the pool of os/descriptors.h, which is emptied in a forked child.
  */
 #include "system/base/posix/extensions.h"
 
@@ -22,7 +22,8 @@
 #include "system/os/cancel.h"
 #include "system/os/descriptors.h"
 
-/* Default of fs.nr_open on Linux; descriptors above it are not closed. */
+/* The default of fs.nr_open on Linux. Forked children do not close descriptors from this number
+ * on. */
 #define FDS_MAX      (1u << 20)
 #define WORD_BITS    (sizeof(unsigned long) * CHAR_BIT)
 #define FORK_WAIT_NS (100 * KVI_MS_NS)
@@ -33,10 +34,11 @@
 static atomic_ulong listed[FDS_MAX / WORD_BITS]; /* one bit for each descriptor in the table */
 static atomic_ulong polled[FDS_MAX / WORD_BITS]; /* the subset that the host application polls */
 static atomic_ulong locked[FDS_MAX / WORD_BITS]; /* the subset that holds a lock by flock() */
-static atomic_uint words;                        /* words of the table that have ever been used */
+static atomic_uint words; /* number of words of these bitmaps that have ever been used */
 /* The numbers of threads that are opening or closing a descriptor, and of threads in fork(). */
 static atomic_uint opening, forking;
-static thread_local const sigset_t *child_mask; /* NULL: children inherit this thread's mask */
+/* NULL: child processes inherit this thread's signal mask. */
+static thread_local const sigset_t *child_mask;
 
 static kvi_os_descriptor_pool pool;
 
@@ -52,7 +54,7 @@ static void add_to_subset(atomic_ulong *subset, int fd)
         atomic_fetch_or(&subset[(unsigned)fd / WORD_BITS], 1ul << ((unsigned)fd % WORD_BITS));
 }
 
-/* Waits until the count is 0, for at most FORK_WAIT_NS. */
+/* Waits until the counter *threads is 0, for at most FORK_WAIT_NS. */
 static void wait_for(const atomic_uint *threads)
 {
     static const struct timespec step = {0, FORK_STEP_NS};
@@ -74,8 +76,8 @@ static void after_fork(void)
     atomic_fetch_sub(&forking, 1);
 }
 
-/* Closes the descriptors of one word of the table, or replaces them by copies of `silent` if that
- * is not -1. */
+/* Closes the descriptors whose bits are set in one word of the bitmap. If `silent` is not -1,
+ * replaces them by duplicates of that descriptor instead. */
 static void close_word(unsigned word, unsigned long bits, int silent)
 {
     for (unsigned bit = 0; bits > 0; bit++, bits >>= 1) {
@@ -130,7 +132,7 @@ static void close_listed(void)
 static void begin_child(void)
 {
     close_listed();
-    kvi_os_descriptor_pool_init(&pool); /* a thread of the parent may have held its lock */
+    kvi_os_descriptor_pool_init(&pool); /* a thread of the parent may have held the pool's lock */
     if (child_mask)
         (void)pthread_sigmask(SIG_SETMASK, child_mask, NULL);
 }
@@ -141,7 +143,8 @@ static void add_handlers(void)
 
     kvi_os_descriptor_pool_init(&pool);
     err = pthread_atfork(before_fork, after_fork, begin_child);
-    (void)err; /* out of memory: children keep the descriptors; nothing else is affected */
+    /* If this fails for lack of memory, forked children merely keep the descriptors open. */
+    (void)err;
 }
 
 void kvi_os_fork_add_handlers(void)
@@ -228,7 +231,8 @@ int kvi_os_fork_close(int fd)
     int cancel = kvi_os_cancel_defer(), rc, saved;
 
     kvi_os_fork_begin_fd_change();
-    /* Unlist fd before the close, after which another thread may get the same number. */
+    /* Remove fd from the descriptors that a forked child closes. Do so before close(), after which
+     * another thread may get the same number. */
     kvi_os_fork_set_close(fd, false);
     rc = close(fd);
     saved = errno;
@@ -248,7 +252,8 @@ static size_t page_size(void)
     return (size_t)size;
 }
 
-/* Returns the page if it reads as zeros in a child, or NULL if the kernel does not support that. */
+/* Asks the kernel to zero the page in forked children. Returns the page, or NULL if the kernel does
+ * not support that. */
 static uint32_t *wiped_page(void *page)
 {
 #if KVI_LINUX && defined(MADV_WIPEONFORK)

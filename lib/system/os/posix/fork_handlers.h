@@ -9,7 +9,8 @@
 #include "system/os/fork.h"
 
 /** Registers the library's handlers for all later forks. Must be called before they are needed:
- *  before a descriptor is entered and before a thread starts. Any thread. */
+ *  before a descriptor is added to the table of those that a child closes, and before a thread
+ *  starts. Any thread. */
 void kvi_os_fork_add_handlers(void);
 
 /** Sets the signal mask of children that this thread forks. mask must stay valid until the thread
@@ -20,8 +21,9 @@ void kvi_os_fork_set_child_mask(const sigset_t *mask);
  *  not nest. */
 void kvi_os_fork_begin_fd_change(void);
 
-/** Ends the step of kvi_os_fork_begin_fd_change(). Enters fd into the table unless it is negative
- *  (a failed call). Returns fd and keeps errno. */
+/** Ends the section that kvi_os_fork_begin_fd_change() began. Unless fd is negative (a failed
+ *  call), adds it to the table of descriptors that a forked child closes. Returns fd and keeps
+ *  errno. */
 int kvi_os_fork_end_fd_change(int fd);
 
 /** Closes a descriptor that is in the table and removes it. Returns the result of close(2). */

@@ -25,7 +25,8 @@
 #include "system/os/posix/standard_descriptors.h"
 
 #define DIR_FLAGS  (O_RDONLY | O_DIRECTORY | O_CLOEXEC)
-/* O_NONBLOCK: do not block if the name is a pipe. For regular files it affects only leases. */
+/* O_NONBLOCK: do not block if the name is a pipe. For regular files it matters only if another
+ * process holds a lease on the file. */
 #define FILE_FLAGS (O_NOFOLLOW | O_CLOEXEC | O_NONBLOCK)
 #define FILE_BITS  0666 /* the bits of a directory's mode that its files inherit */
 
@@ -40,7 +41,7 @@ typedef struct posix_dir {
     int fd;
     int lock_fd; /* -1: not locked */
     bool follows_links;
-    mode_t file_mode; /* of new files */
+    mode_t file_mode; /* permissions of new files */
     char path[];      /* as passed to open_dir(); for error details */
 } posix_dir;
 
@@ -95,8 +96,8 @@ static int open_leased(const posix_dir *d, const char *name, int flags)
     return fd;
 }
 
-/* Gives the new file fd to the owner of d. If that fails, closes and removes it. Returns fd or a
- * KV_E code, which is negative. */
+/* If root has created the new file fd, gives it to the owner of the store in d. If that fails,
+ * closes and removes the file. Returns fd or a KV_E code, which is negative. */
 static int give_file(const posix_dir *d, const char *name, int fd)
 {
     int errnum = kvi_os_posix_give_file(fd, d->fd, name, d->lock_fd);
@@ -109,8 +110,9 @@ static int give_file(const posix_dir *d, const char *name, int fd)
                               d->path, name);
 }
 
-/* Returns whether a symbolic link may be followed. A link of another user may lead only to a file
- * of that user. Otherwise the owner of a store could make root copy any file into a backup. */
+/* Returns whether a symbolic link may be followed. A link that belongs to another user is followed
+ * only to a file that the same user owns. Otherwise the owner of a store could make root copy any
+ * file into a backup. */
 static bool may_follow(const struct stat *link, const struct stat *file)
 {
     return S_ISLNK(link->st_mode) && S_ISREG(file->st_mode) &&
@@ -148,13 +150,14 @@ static int open_name(posix_dir *d, const char *name, int flags)
     int fd, err;
 
     KVI_ASSERT(is_plain_name(name));
-    /* Try O_EXCL first, because only that shows whether the file is new and must get its owner. */
+    /* Try O_EXCL first, because only that shows whether the file is new and needs its owner set. */
     fd = open_leased(d, name, flags & O_CREAT ? flags | O_EXCL : flags);
     if (fd >= 0 && flags & O_CREAT)
         return give_file(d, name, fd);
     if (fd < 0 && errno == EEXIST && !(flags & O_EXCL))
         fd = open_leased(d, name, flags);
-    if (fd < 0 && (errno == ELOOP || errno == EMLINK)) /* FreeBSD reports a link as EMLINK */
+    /* FreeBSD reports a symbolic link as EMLINK. */
+    if (fd < 0 && (errno == ELOOP || errno == EMLINK))
         return d->follows_links && flags == O_RDONLY
                    ? open_target(d, name)
                    : kvi_error_set(KV_EIO,
@@ -261,9 +264,9 @@ static bool cannot_link(int errnum)
     return errnum == EXDEV || errnum == EMLINK || kvi_os_is_refusal(errnum);
 }
 
-/* Returns whether other users have the same rights to the file as they would have to a new file in
- * `to`. The lock file of `to` serves as the example of a new file, because no thread can read the
- * umask without changing it. */
+/* Returns whether other users have the same permissions on the file as on a new file in the
+ * directory `to`. The lock file of `to` serves as the example of a new file, because no thread can
+ * read the umask without changing it. */
 static bool has_rights_of_new(const posix_dir *d, const char *name, const posix_dir *to)
 {
     struct stat file, lock;
@@ -312,8 +315,8 @@ static int read_names(DIR *stream, kvi_os_list_fn *fn, void *user)
     }
 }
 
-/* Opens a new descriptor, because descriptors that were duplicated would share the position in the
- * directory. */
+/* Opens a new descriptor, because a duplicate would share its read position in the directory with
+ * the original. */
 static int posix_list(kvi_os_dir *base, kvi_os_list_fn *fn, void *user)
 {
     posix_dir *d = (posix_dir *)(void *)base;
@@ -519,8 +522,9 @@ static void note_not_empty(void *user, const char *name)
     *(bool *)user = false;
 }
 
-/* Gives a directory that root has made to the owner of its parent. That owner may meanwhile have
- * put another directory in its place, so the directory is given away only if it is still empty. */
+/* If root has created the directory, changes its owner to the owner of the parent directory. That
+ * owner may meanwhile have put another directory in its place, so the directory is given away only
+ * if it is still empty. */
 static void give_dir(posix_dir *d)
 {
     bool empty = true;

@@ -43,9 +43,9 @@ int kvi_os_call_sync(int fd)
     return fsync(fd);
 }
 
-/* FUSE does not pass syncfs() on to its server, so a sync of fd follows. That sync is also the
- * substitute for syncfs(). sync() cannot be the substitute, because it waits for every mount of the
- * machine. */
+/* FUSE does not pass syncfs() on to its server, so fd itself is synced afterwards. Syncing fd is
+ * also the fallback where syncfs() is not available. sync() is no suitable fallback, because it
+ * waits for every mount of the machine. */
 int kvi_os_call_sync_file_system(int fd)
 {
 #if KVI_LINUX
@@ -113,7 +113,7 @@ int kvi_os_call_sync_data(int fd)
 
 /* The f_type of fstatfs() alone does not identify a file system, because 9p reports the type of its
  * server's file system. So ext4 and XFS must also have a block device, which 9p lacks, and tmpfs is
- * recognized by its seals. */
+ * recognized by its support for file seals. */
 bool kvi_os_call_is_known_file_system(int fd)
 {
     static const uint32_t ext4 = 0xef53, xfs = 0x58465342;
@@ -127,7 +127,8 @@ bool kvi_os_call_is_known_file_system(int fd)
     return fstatfs(fd, &fs) == 0 && ((uint32_t)fs.f_type == ext4 || (uint32_t)fs.f_type == xfs);
 }
 
-/* POSIX and musl declare the request as an int, although the numbers of Linux need all 32 bits. */
+/* POSIX and musl declare the request as an int, although Linux's ioctl request numbers need all 32
+ * bits. */
 #ifdef __GLIBC__
 #define IOCTL_REQUEST(number) (number)
 #else
@@ -141,7 +142,7 @@ bool kvi_os_call_is_known_file_system(int fd)
 #define NO_COPY_ON_WRITE 0x00800000
 
 /* Makes btrfs overwrite the file's blocks in place, unless they have been cloned. btrfs accepts the
- * flag only for an empty file. */
+ * flag for this only for an empty file. */
 static void write_in_place(int fd)
 {
     static const uint32_t btrfs = 0x9123683e;
@@ -174,9 +175,9 @@ int kvi_os_call_free_space(int fd, uint64_t *bytes)
     return 0;
 }
 
-/* Identifies the file by its creation time. On Linux no program can set it, so each copy of a file
- * has its own. The inode number is not used, because some file systems renumber files at each
- * mount. */
+/* Identifies the file by its creation time. On Linux no program can set that time, so each copy of
+ * a file has a different one. The inode number is not used, because some file systems renumber
+ * files at each mount. */
 int kvi_os_call_birth(int dir_fd, const char *name, uint64_t *number)
 {
 #ifdef STATX_BTIME
@@ -242,8 +243,8 @@ int kvi_os_call_free_space(int fd, uint64_t *bytes)
 #define BORN st_birthtimespec
 #endif
 
-/* On these systems, a program that copies a file can copy its creation time, so the inode number
- * counts, too. */
+/* On these systems, a program that copies a file can copy its creation time, so *number, which
+ * tells a file from its copies, also depends on the inode number. */
 int kvi_os_call_birth(int dir_fd, const char *name, uint64_t *number)
 {
     struct stat st;

@@ -10,12 +10,13 @@
 
 #include "system/base/base.h"
 
-/** Writes a file or a directory to the disk, and past the disk's cache. */
+/** Syncs a file or a directory to the disk, and flushes the disk's write cache. */
 int kvi_os_call_sync(int fd);
-/** Writes the data and the size of a file to the disk, and past its cache. */
+/** Syncs the data and the size of a file, and flushes the disk's write cache. */
 int kvi_os_call_sync_data(int fd);
-/** Writes the whole file system that contains fd to the disk, and past its cache. If the system
- *  refuses that, syncs only fd. A journaling file system then also commits the creation of fd. */
+/** Writes the whole file system that contains fd to the disk, and flushes the disk's cache. If the
+ *  system refuses that, syncs only fd. A journaling file system then also commits the creation of
+ *  fd. */
 int kvi_os_call_sync_file_system(int fd);
 
 /** Returns whether fd is a file of ext4, XFS or tmpfs. Only these are known to sync a write with
@@ -23,8 +24,8 @@ int kvi_os_call_sync_file_system(int fd);
  *  uncached 9p accept the flag but sync nothing, and overlayfs may be on top of either. */
 bool kvi_os_call_is_known_file_system(int fd);
 
-/** Extends an empty file to len bytes with disk space. The system may not support this
- *  (refusal.h). */
+/** Extends an empty file to len bytes, and allocates disk space for them. The system may not
+ *  support this (refusal.h). */
 int kvi_os_call_allocate(int fd, off_t len);
 /** Renames, but fails with EEXIST if `to` exists. The system may not support this. */
 int kvi_os_call_rename_new(int dir_fd, const char *from, const char *to);

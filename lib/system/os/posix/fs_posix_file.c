@@ -26,8 +26,8 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
-/* preadv2() and pwritev2() exist if the C library itself defines RWF_NOWAIT. The definition in
- * <linux/fs.h> would prove nothing. */
+/* preadv2() and pwritev2() exist if the C library itself defines RWF_NOWAIT. A definition of that
+ * macro in the kernel's <linux/fs.h> would say nothing about the C library. */
 #if KVI_LINUX && defined(RWF_NOWAIT)
 #define HAS_RW_FLAGS
 #endif
@@ -39,19 +39,21 @@
 #include "system/os/posix/fs_posix_calls.h"
 
 #define LIMIT_STEP ((uint64_t)1 << 20)
-#define HEAD_LEN   16u   /* bytes that tell a record from older data: they include its checksum */
-#define ZEROS      4096u /* bytes per write; larger writes create larger units in the page cache */
+/* Leading bytes of a record that distinguish it from older data; they include its checksum. */
+#define HEAD_LEN   16u
+/* Bytes of zeros per write; larger writes create larger units in the page cache. */
+#define ZEROS      4096u
 
 typedef struct posix_file {
     kvi_os_file base;
     const kvi_mem *mem;
     int fd;
     bool writable;
-    bool is_known; /* it is writable, and kvi_os_call_is_known_file_system() holds */
+    bool is_known; /* the file is writable, and kvi_os_call_is_known_file_system() holds */
     kvi_os_posix_map map;
     _Atomic bool plain;           /* the system has refused RWF_DSYNC */
     _Atomic uint64_t writable_to; /* the file size limit has been checked up to this offset */
-    char path[];                  /* for error details; has space for any name */
+    char path[];                  /* for error messages; has space for the longest file name */
 } posix_file;
 
 /* Limits the length of one read or write. macOS refuses a longer transfer. Linux shortens it by
@@ -104,8 +106,8 @@ int kvi_os_posix_error(int errnum, const char *what, ...)
                          kvi_os_errno_format(errnum, &cause));
 }
 
-/* A corrupt file may contain offsets larger than any file can be. Reads at those find the end of
- * the file. */
+/* A corrupt file may contain offsets larger than any file can be. A read at such an offset reports
+ * the end of the file. */
 static int posix_read(kvi_os_file *base, uint64_t offset, void *buf, size_t len, size_t *got)
 {
     posix_file *f = (posix_file *)(void *)base;
@@ -236,8 +238,8 @@ static ssize_t write_some(const posix_file *f, uint64_t offset, const void *data
     return n;
 }
 
-/* Returns whether a failed write may have reached the file: the first bytes of data are at offset,
- * or cannot be read. */
+/* Returns whether a failed write may have reached the file. That is so if the file has the first
+ * bytes of `data` at `offset`, or cannot be read there. */
 static bool may_have(kvi_os_file *f, uint64_t offset, const void *data, size_t len)
 {
     uint8_t head[HEAD_LEN];
@@ -249,8 +251,9 @@ static bool may_have(kvi_os_file *f, uint64_t offset, const void *data, size_t l
 
 /* If a write with RWF_DSYNC fails, it is unknown whether the write or the sync has failed. So the
  * bytes are written again without the flag. The second write fails too if there is no disk space.
- * Otherwise the second write marks all of the bytes dirty for the sync that follows. If both
- * attempts fail but the file has the bytes, the sync has failed, and all bytes count as written. */
+ * Otherwise the second write marks all of the bytes dirty for the sync that follows. If both writes
+ * fail although the file contains the bytes, then it was the sync that failed, and all bytes count
+ * as written. */
 static int posix_append(kvi_os_file *base, uint64_t offset, const void *data, size_t len,
                         bool synced, size_t *done)
 {
@@ -310,7 +313,8 @@ static int posix_reserve(kvi_os_file *base, uint64_t len)
     return err;
 }
 
-/* Returns 0 or an errno. A network file system may report a lack of space only at the sync. */
+/* Tests for disk space by writing zeros to fd. Returns 0 or an errno. A network file system may
+ * report a lack of space only at the sync. */
 static int try_writing(int fd, uint64_t len)
 {
     static const uint8_t zeros[ZEROS];

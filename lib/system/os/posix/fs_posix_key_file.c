@@ -27,7 +27,8 @@
 #define READ_FLAGS  (O_RDONLY | O_NOCTTY | O_CLOEXEC)
 #define CREATE_MODE 0600
 
-/** Memory for two paths, which would be too much for the stack of some applications. */
+/** Memory for two paths, allocated on the heap because it is too large for the stack of some
+ *  applications. */
 typedef struct two_paths {
     char first[PATH_MAX], second[PATH_MAX];
 } two_paths;
@@ -103,9 +104,9 @@ static int posix_key_read(kvi_os_fs *fs, const kvi_os_key_file *file, void *buf,
 
 /* --- syncing -------------------------------------------------------------------------------- */
 
-/* Returns whether a sync is not offered, as opposed to having failed. A mount may be read-only, and
- * a directory may be searchable without being readable. A link in /proc may name a file that is
- * deleted, or not visible here. */
+/* Returns whether errnum means that a sync is not possible here, as opposed to a failed sync. For
+ * example, a mount may be read-only, and a directory may be searchable without being readable. A
+ * link in /proc may name a file that is deleted, or not visible here. */
 static bool has_no_sync(int errnum)
 {
     return kvi_os_is_refusal(errnum) || errnum == EROFS || errnum == ENODEV || errnum == EBADF ||
@@ -150,7 +151,8 @@ static bool follow_link(char way[PATH_MAX], char target[PATH_MAX], size_t *at, s
     return true;
 }
 
-/* Syncs the directory of each name in p->first, which it overwrites. Returns 0 or an errno. */
+/* Syncs the parent directory of each component of the path p->first. Overwrites that path. Returns
+ * 0 or an errno. */
 static int sync_directories(two_paths *p)
 {
     char *way = p->first;
@@ -174,7 +176,8 @@ static int posix_key_sync(kvi_os_fs *fs, const kvi_os_key_file *file)
     two_paths *p = kvi_mem_alloc(mem_of(fs), sizeof *p);
     int errnum = p ? sync_path(file->path, true) : ENOMEM;
 
-    /* The working directory and its parents may be new, too. */
+    /* Make a relative path absolute, because the working directory and its parents may be new, and
+     * need a sync too. */
     if (!errnum &&
         (file->path[0] == '/' || !getcwd(p->second, sizeof p->second) ||
          snprintf(p->first, sizeof p->first, "%s/%s", p->second, file->path) >= PATH_MAX))
@@ -187,9 +190,9 @@ static int posix_key_sync(kvi_os_fs *fs, const kvi_os_key_file *file)
 
 /* --- creating ------------------------------------------------------------------------------- */
 
-/* Renames, but fails with EEXIST if `to` exists. Returns 0 or an errno, and may leave `from`. If
- * the file system has neither a non-replacing rename nor hard links, an empty file claims the name
- * first. */
+/* Renames, but fails with EEXIST if `to` exists. Returns 0 or an errno, and `from` may still exist
+ * afterwards. If the file system has neither a non-replacing rename nor hard links, an empty file
+ * claims the name first. */
 static int publish(const char *from, const char *to)
 {
     int rc;
@@ -207,7 +210,8 @@ static int publish(const char *from, const char *to)
     return rc == 0 ? 0 : errno;
 }
 
-/* If root has created the file fd, gives it to the owner of its directory, as far as it can. */
+/* If root has created the file fd, tries to change the file's owner to the owner of its
+ * directory. */
 static void give_to_owner(int fd, const char *dir, const char *name)
 {
     int dir_fd = open_key(dir, READ_FLAGS | O_DIRECTORY);

@@ -29,7 +29,8 @@
 
 #if KVI_LINUX
 
-/* Older C libraries lack the name. Kernels before 5.14 refuse the advice with EINVAL. */
+/* Older C libraries do not define MADV_POPULATE_WRITE. Kernels before 5.14 refuse the advice with
+ * EINVAL. */
 #ifndef MADV_POPULATE_WRITE
 #define MADV_POPULATE_WRITE 23
 #endif
@@ -71,7 +72,8 @@ static bool are_addresses_scarce(void)
            (getrlimit(RLIMIT_AS, &limit) == 0 && limit.rlim_cur != RLIM_INFINITY);
 }
 
-/* Returns the mapping, or MAP_FAILED. No fork happens before the mapping is excluded from it. */
+/* Returns the mapping, or MAP_FAILED. Forks are held off until the mapping is marked as not
+ * inherited by child processes. */
 static void *map_unforked(int fd, size_t len, bool writable)
 {
     void *bytes;
@@ -99,8 +101,8 @@ void kvi_os_posix_map_open(kvi_os_posix_map *m, int fd, bool writable)
     bytes = map_unforked(fd, (size_t)st.st_size, writable);
     if (bytes == MAP_FAILED)
         return;
-    /* Without MADV_RANDOM, a miss in the page cache reads many pages, into large units that a store
-     * would make dirty as a whole. */
+    /* Without MADV_RANDOM, a miss in the page cache reads many pages into large folios. A write
+     * through the mapping would then make a whole folio dirty. */
     (void)madvise(bytes, (size_t)st.st_size, MADV_RANDOM);
     m->bytes = bytes;
     m->len = (size_t)st.st_size;

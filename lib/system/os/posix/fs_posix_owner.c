@@ -6,8 +6,8 @@
  *    writable for all, the file gets the user and the group of the lock file.
  * 2. A new directory gets the user and the group of its parent, unless users share the parent (the
  *    sticky bit).
- * 3. Only the descriptor of a new file or directory is given away, never a name. The owner of the
- *    directory could make a name lead to another file.
+ * 3. Only the descriptor of a new file or directory is used to change its owner, never its name.
+ *    The owner of the directory could make a name lead to another file.
  * 4. Root may be unable to give a file away, as in a container or on NFS. That is an error only if
  *    it would lock the owner out: the lock file is the owner's, and the new file is private.
  *
@@ -21,8 +21,9 @@
 
 #include "system/os/posix/fs_posix_impl.h"
 
-/* Gives fd, which is `name` in dir_fd, to an owner. Returns 0 or an errno. Undoes the change of
- * owner if root lacks the capability to open the files of other users. */
+/* Changes the owner of the file fd, which is `name` in dir_fd, to that of *owner. Returns 0 or an
+ * errno. Undoes the change of owner if root lacks the capability to open the files of other
+ * users. */
 static int give(int fd, int dir_fd, const char *name, const struct stat *owner)
 {
     int rc;

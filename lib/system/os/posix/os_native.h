@@ -17,11 +17,12 @@ typedef struct kvi_native_thread {
 } kvi_native_thread;
 
 #if !defined(__linux__) || defined(KVI_SUBSTITUTES)
-#define KVI_NATIVE_LACKS_BARRIER /* no thread can execute a memory barrier for the others */
+#define KVI_NATIVE_LACKS_BARRIER /* a thread cannot force a memory barrier on the other threads */
 #else
 #include <semaphore.h>
 
-/* macOS has no unnamed semaphores, and not every system lets a waiter destroy one at once. */
+/* macOS has no unnamed semaphores, and not every system lets a waiter destroy a semaphore as soon
+ * as its wait has ended. */
 #define KVI_NATIVE_HAS_SEMAPHORE
 typedef sem_t kvi_native_semaphore;
 

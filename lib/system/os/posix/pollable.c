@@ -1,7 +1,8 @@
 /*
  * A descriptor to poll; see the header for the contract.
  *
- * On Linux it is an eventfd, which serves both ends. Elsewhere, or if it is refused, it is a pipe.
+ * On Linux it is an eventfd, which is both the read and the write end. On other systems, or if
+ * eventfd() is refused, it is a pipe.
  */
 #include "system/base/posix/extensions.h"
 
@@ -23,7 +24,8 @@
 #include "system/os/posix/refusal.h"
 #include "system/os/posix/standard_descriptors.h"
 
-/* What each call reads or writes. An eventfd requires 8 bytes, and adds up the numbers. */
+/* The data that each read() or write() transfers. An eventfd requires 8 bytes, and adds up the
+ * numbers. */
 typedef uint64_t unit;
 
 static bool prepare(int fd)

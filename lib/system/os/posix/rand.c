@@ -21,7 +21,7 @@
 /* The most bytes that getentropy() returns in one call. */
 #define RAND_CHUNK 256
 
-/* Returns 0 or an errno. The device never shortens a read of at most RAND_CHUNK bytes. */
+/* Returns 0 or an errno. /dev/urandom never shortens a read of at most RAND_CHUNK bytes. */
 static int read_device(void *out, size_t len)
 {
     int fd = KVI_OS_NEW_FD(open("/dev/urandom", O_RDONLY | O_CLOEXEC));

@@ -8,7 +8,8 @@
  * 2. Any other error is real, and is reported.
  * 3. A sync reports lost data only once, so a substitute for a failed sync would succeed and hide
  *    the loss. So an error of a sync counts as a refusal only if the call cannot have run.
- * 4. A hint, or a faster way to read, needs no test: its caller goes on after any error.
+ * 4. A call that is only a hint, or a faster way to read, needs no test for a refusal: its caller
+ *    goes on after any error.
  */
 #ifndef KVI_OS_REFUSAL_H
 #define KVI_OS_REFUSAL_H

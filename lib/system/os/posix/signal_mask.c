@@ -8,9 +8,9 @@
 #include <dlfcn.h>
 #include <string.h>
 
-/* Mono is either a part of the executable, which exports its calls, or a shared library. A game
- * engine may load that library with RTLD_LOCAL, which hides its symbols. So the library is
- * recognized by its file name. */
+/* The Mono runtime is either a part of the executable, which then exports Mono's functions, or a
+ * shared library. A game engine may load that library with RTLD_LOCAL, which hides its symbols. So
+ * the library is recognized by its file name. */
 static bool is_code_of_mono(const void *address)
 {
     Dl_info object, runtime;
@@ -25,7 +25,8 @@ static bool is_code_of_mono(const void *address)
         return true;
     call = dlsym(RTLD_DEFAULT, "mono_thread_attach");
     if (!call)
-        (void)dlerror(); /* the application must not find this error */
+        /* Clear the error, so that the application's dlerror() does not report it. */
+        (void)dlerror();
     return call && dladdr(call, &runtime) && runtime.dli_fbase == object.dli_fbase;
 }
 
@@ -50,7 +51,8 @@ void kvi_os_signal_mask_fill(sigset_t *blocked)
     (void)sigfillset(blocked);
     for (size_t i = 0; i < sizeof crashes / sizeof crashes[0]; i++)
         (void)sigdelset(blocked, crashes[i]);
-    /* Mono's choice among these depends on its version, its collector and the system. */
+    /* The Mono runtime uses some of these signals. Which ones depends on its version, its garbage
+     * collector and the system. */
     unblock_if_mono_handles(blocked, SIGXCPU);
     unblock_if_mono_handles(blocked, SIGXFSZ);
 #ifdef SIGPWR

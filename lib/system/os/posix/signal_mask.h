@@ -16,7 +16,7 @@
 
 #include <signal.h>
 
-/** Sets *blocked to the mask for a thread that starts now. */
+/** Sets *blocked to the signals that a newly started thread of the library must block. */
 void kvi_os_signal_mask_fill(sigset_t *blocked);
 
 #endif

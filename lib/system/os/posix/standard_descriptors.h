@@ -21,11 +21,13 @@
 /** Opens a placeholder at each standard descriptor that is closed, as far as possible. */
 void kvi_os_descriptors_fill_standard(void);
 
-/** Moves a new descriptor above the standard ones, unless it is there or negative (a failed call).
- *  Returns its number. On failure closes it, sets errno and returns -1. */
+/** Moves a new descriptor to a number above stdin, stdout and stderr. Does nothing if fd is already
+ *  above them, or is negative (a failed call). Returns its number. On failure closes it, sets errno
+ *  and returns -1. */
 int kvi_os_descriptors_above_standard(int fd);
 
-/** Evaluates call, which returns a new descriptor or -1. The result is never a standard one. */
+/** Evaluates call, which returns a new descriptor or -1. The result is never stdin, stdout or
+ *  stderr (0 to 2). */
 #define KVI_OS_NEW_FD(call) \
     (kvi_os_descriptors_fill_standard(), kvi_os_descriptors_above_standard(call))
 

@@ -40,9 +40,9 @@ static void set_own_name(const char *name)
 #endif
 }
 
-/* A flush with a real-time policy would stop the application's other threads. Leaving that policy
- * needs no privilege. Some seccomp filters end the process for the call that changes the policy, so
- * only a real-time thread makes that call. */
+/* A thread that flushes under a real-time scheduling policy would starve the application's other
+ * threads. Leaving that policy needs no privilege. Some seccomp filters end the process for the
+ * call that changes the policy, so only a real-time thread makes that call. */
 static void leave_real_time(void)
 {
     struct sched_param usual = {0};
@@ -63,7 +63,7 @@ static void *run_thread(void *arg)
 {
     kvi_os_thread *t = arg;
     /* Disable cancellation for good, because a callback could pass this thread's id to the
-     * application. */
+     * application, which could then cancel the thread. */
     int former = kvi_os_cancel_defer();
 
     (void)former;
@@ -71,14 +71,16 @@ static void *run_thread(void *arg)
     set_own_name(t->name);
     leave_real_time();
     /* Signal readiness before any use of thread-local storage, which may need the lock of the
-     * dynamic loader. The starting thread holds that lock in a library's constructor. */
+     * dynamic loader. The thread that waits for this signal holds that lock if it runs in a
+     * library's constructor. */
     kvi_os_event_set(&t->ready, KV_OK);
     kvi_os_fork_set_child_mask(&t->native.starter_mask);
     t->fn(t->user);
     return NULL;
 }
 
-/* Creates the thread while the mask is changed, because a new thread inherits it. */
+/* Creates the thread while signals are blocked, because a new thread inherits its creator's signal
+ * mask. */
 static int create_masked(kvi_os_thread *t)
 {
     sigset_t blocked;
@@ -133,7 +135,8 @@ bool kvi_os_thread_is_parallel(void)
     if (sched_getaffinity(0, sizeof set, &set) == 0)
         return CPU_COUNT(&set) > 1;
 #endif
-    kvi_os_descriptors_fill_standard(); /* sysconf() opens a file */
+    /* sysconf() opens a file, which must not get descriptor 0, 1 or 2. */
+    kvi_os_descriptors_fill_standard();
     return sysconf(_SC_NPROCESSORS_ONLN) > 1;
 }
 

@@ -34,7 +34,7 @@ static int64_t real_wall_ms(kvi_os_clock *c)
     return (int64_t)(units / (KVI_MS_NS / UNIT_NS)) - FROM_1601_MS;
 }
 
-/* Sleep() ends at a tick of the system, of which there are 64 in a second. That would throttle a
+/* Sleep() ends at a timer tick, and the system has only 64 ticks per second. That would throttle a
  * writer too much. Windows 10 has finer timers since version 1803. Either kind of wait may end
  * early. */
 static void real_sleep_ns(kvi_os_clock *c, uint64_t ns)
@@ -44,7 +44,8 @@ static void real_sleep_ns(kvi_os_clock *c, uint64_t ns)
 
     for (uint64_t passed = 0; passed < ns; passed = real_mono_ns(c) - begin) {
         uint64_t left = kvi_min_u64(ns - passed, KVI_DAY_NS);
-        LARGE_INTEGER due = {.QuadPart = -(LONGLONG)(left / UNIT_NS + 1)}; /* negative: from now */
+        /* A negative time is relative to now. */
+        LARGE_INTEGER due = {.QuadPart = -(LONGLONG)(left / UNIT_NS + 1)};
 
         if (timer && SetWaitableTimer(timer, &due, 0, NULL, NULL, FALSE))
             (void)WaitForSingleObject(timer, INFINITE);

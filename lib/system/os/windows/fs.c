@@ -6,9 +6,9 @@
  *    FILE_SHARE_DELETE.
  * 2. On NTFS, FlushFileBuffers() on a directory writes "the directory structure" to disk ([MS-FSA],
  *    "Server Requests Flushing Cached Data"). That one call serves for sync and for sync_name.
- * 3. A new directory admits only its user, the administrators and the system, unless use_umask is
- *    set. Files inherit the rights of their directory. So a session of an administrator leaves no
- *    file that the user of the store cannot open.
+ * 3. Only the current user, the administrators and the system may access a new directory, unless
+ *    use_umask is set. Files inherit the rights of their directory. So a session of an
+ *    administrator leaves no file that the user of the store cannot open.
  * 4. No handle is inherited by child processes.
  */
 #include "system/os/windows/fs_impl.h"
@@ -39,7 +39,8 @@ static DWORD read_names(const WCHAR *pattern, kvi_os_list_fn *fn, void *user)
     char name[3 * MAX_PATH]; /* a unit of UTF-16 takes at most 3 bytes */
     DWORD error;
 
-    if (search == INVALID_HANDLE_VALUE) /* the root of a drive has no "." */
+    /* The root of a drive has no "." entry, so the search may find nothing. */
+    if (search == INVALID_HANDLE_VALUE)
         return kvi_os_win_result(GetLastError() == ERROR_FILE_NOT_FOUND);
     do {
         if (WideCharToMultiByte(CP_UTF8, 0, found.cFileName, -1, name, sizeof name, NULL, NULL) &&
@@ -75,8 +76,8 @@ static int win_dir_sync(kvi_os_dir *base)
     return error ? kvi_os_win_error(error, "sync directory %s", d->path) : KV_OK;
 }
 
-/* Not even its holder can delete an open lock file, so the lock is released first. If another store
- * locks the file in between, the delete fails. */
+/* An open lock file cannot be deleted, even by its holder, so the lock is released first. If
+ * another store locks the file in between, the delete fails. */
 static int win_unlink(kvi_os_dir *base, const char *name)
 {
     kvi_os_win_dir *d = kvi_os_win_dir_of(base);
@@ -89,7 +90,7 @@ static int win_unlink(kvi_os_dir *base, const char *name)
 static int win_free_space(kvi_os_dir *base, uint64_t *bytes)
 {
     const kvi_os_win_dir *d = kvi_os_win_dir_of(base);
-    WCHAR *path = kvi_os_win_path_of(d, ""); /* a share's path must end with a backslash */
+    WCHAR *path = kvi_os_win_path_of(d, ""); /* a network share's path must end with a backslash */
     ULARGE_INTEGER available;
     DWORD error = path ? kvi_os_win_result(GetDiskFreeSpaceExW(path, &available, NULL, NULL))
                        : ERROR_NOT_ENOUGH_MEMORY;
@@ -168,7 +169,8 @@ static DWORD resolve_links(kvi_os_win_dir *d)
     return 0;
 }
 
-/* Windows has the same error for a parent that is missing, and for one that is a file. */
+/* Returns whether a parent in the path is a file. Windows reports that with the same error as a
+ * missing parent. */
 static bool leads_through_file(WCHAR *path)
 {
     DWORD attributes = INVALID_FILE_ATTRIBUTES;

@@ -21,11 +21,12 @@
 typedef struct win_file {
     kvi_os_file base;
     const kvi_mem *mem;
-    kvi_os_clock *clock; /* for the pauses between attempts */
+    kvi_os_clock *clock; /* for the pauses between retries of a failed call */
     HANDLE handle;
     bool writable;
-    _Atomic(HANDLE) spare_event; /* an event for the next transfer; NULL: none, or in use */
-    char path[];                 /* for error details; has space for any name */
+    /* An event object for the next overlapped I/O; NULL: none, or in use. */
+    _Atomic(HANDLE) spare_event;
+    char path[]; /* for error messages; has space for any name that a rename may give the file */
 } win_file;
 
 static win_file *file_of(kvi_os_file *base)
@@ -41,8 +42,8 @@ static void replace_spare_event(win_file *f, HANDLE event)
         (void)CloseHandle(old);
 }
 
-/* Reads some bytes into `to` or, if that is NULL, writes some of `from`. Adds their number to
- * *done. Returns ERROR_HANDLE_EOF if there were none. */
+/* Reads some bytes into `to` or, if that is NULL, writes some of `from`. Adds the number of bytes
+ * transferred to *done. Returns ERROR_HANDLE_EOF if that number is 0. */
 static DWORD transfer(win_file *f, uint64_t offset, void *to, const void *from, size_t len,
                       size_t *done)
 {

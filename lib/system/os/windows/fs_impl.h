@@ -35,7 +35,8 @@ static inline kvi_os_win_dir *kvi_os_win_dir_of(kvi_os_dir *base)
     return KVI_CONTAINER_OF(base, kvi_os_win_dir, base);
 }
 
-/** Returns the error of a call that has just returned ok. */
+/** Returns 0 if `ok`, the result of a Windows call that was just made, is true. Otherwise returns
+ *  that call's error code. */
 static inline DWORD kvi_os_win_result(BOOL ok)
 {
     return ok ? 0 : GetLastError();
@@ -50,7 +51,7 @@ static inline OVERLAPPED kvi_os_win_at(uint64_t offset)
     return at;
 }
 
-/* fs_path.c */
+/* Implemented in fs_path.c: */
 
 /** Converts an error to a KV_E code. Sets the thread's error detail to "cannot <what>: <cause>". */
 int kvi_os_win_error(DWORD error, const char *what, ...) KVI_PRINTF(2, 3);
@@ -78,10 +79,10 @@ extern const struct kvi_os_key_file_ops kvi_os_win_key_file_ops;
 
 /* fs_names.c */
 
-/** Pauses and returns true if a call that has failed because another program holds the file should
- *  be tried again. A denied access is retried too, with at most denied_pauses pauses. The reason is
- *  that Windows also denies access to a file that is being deleted, that is mapped, or that is open
- *  and should be replaced. */
+/** Decides whether to retry a call that has failed because another program holds the file. If so,
+ *  pauses and returns true. A denied access is retried too, with at most denied_pauses pauses. The
+ *  reason is that Windows also denies access to a file that is being deleted, that is mapped, or
+ *  that is open and should be replaced. */
 bool kvi_os_win_pause_if_held(kvi_os_clock *clock, DWORD error, unsigned denied_pauses,
                               unsigned *pauses);
 
@@ -100,7 +101,7 @@ int kvi_os_win_birth(kvi_os_dir *base, const char *name, uint64_t *number);
 int kvi_os_win_rename(kvi_os_dir *base, const char *from, const char *to);
 int kvi_os_win_rename_new(kvi_os_dir *base, const char *from, const char *to);
 int kvi_os_win_link(kvi_os_dir *base, const char *name, kvi_os_dir *to_base);
-/** The file must not be the lock file of an open directory. */
+/** Deletes a file. It must not be the lock file of an open directory. */
 int kvi_os_win_unlink(kvi_os_dir *base, const char *name);
 
 /* fs_file.c */

@@ -3,8 +3,8 @@
  *
  * 1. Windows syncs only through a handle that may write. So a key file or a directory that this
  *    user may only read is skipped.
- * 2. A new file admits only its user, the administrators and the system. It is written and synced
- *    under a temporary name, and then renamed by a call that replaces no file.
+ * 2. Only the current user, the administrators and the system may access a new file. It is written
+ *    and synced under a temporary name, and then renamed by a call that replaces no file.
  */
 #include "system/os/windows/fs_impl.h"
 
@@ -58,7 +58,8 @@ static DWORD read_all(HANDLE h, uint8_t *buf, size_t cap, size_t *len)
 
     for (*len = 0; n > 0 && *len < cap; *len += n)
         if (!ReadFile(h, buf + *len, (DWORD)(cap - *len), &n, NULL))
-            return kvi_os_win_result(GetLastError() == ERROR_BROKEN_PIPE); /* the end of a pipe */
+            /* For a pipe, this error only means end of file. */
+            return kvi_os_win_result(GetLastError() == ERROR_BROKEN_PIPE);
     return 0;
 }
 
@@ -118,7 +119,9 @@ static int win_key_sync(kvi_os_fs *fs, const kvi_os_key_file *file)
     if (!error)
         error = sync_path(path);
     if (!error) {
-        wcsrchr(path, L'\\')[1] = L'\0'; /* without its backslash, a root is the volume */
+        /* Keep the last backslash, because a root path without it names the volume, not the
+         * directory. */
+        wcsrchr(path, L'\\')[1] = L'\0';
         error = sync_path(path);
     }
     kvi_mem_free(mem_of(fs), path);

@@ -6,9 +6,9 @@
  *    just as two processes do. Windows releases it when the process ends.
  * 2. Such a lock also stops programs that copy the file. So the locked range lies far past the
  *    file's end.
- * 3. Every holder locks the byte LOCK_AT. A writer also locks as many bytes after it as its process
- *    id says. A reader also locks the byte READERS_AT plus its process id. So others can identify
- *    the holder although nothing is written, and a full disk cannot prevent locking.
+ * 3. Every holder locks the byte LOCK_AT. A writer also locks the N bytes after LOCK_AT, where N is
+ *    its process id. A reader also locks the byte READERS_AT plus its process id. So others can
+ *    identify the holder although nothing is written, and a full disk cannot prevent locking.
  * 4. The lock file is open without FILE_SHARE_DELETE, so no program can delete or replace it.
  */
 #include "system/os/windows/fs_impl.h"
@@ -45,7 +45,8 @@ static bool can_lock(HANDLE h, uint64_t offset, bool shared)
     return true;
 }
 
-/* Returns the process id of the writer, by a binary search for the end of its range. 0: none. */
+/* Returns the process id of the writer, which is encoded in the length of the byte range that the
+ * writer has locked. Finds that length by binary search. 0: no writer. */
 static DWORD find_writer(HANDLE h)
 {
     DWORD id = 0;
@@ -67,7 +68,7 @@ static int report_holder(HANDLE h, const char *dir_path, enum kvi_os_locked *loc
     if (writer)
         return kvi_error_set(KV_EINUSE, "cannot open %s: process %lu has it open", dir_path,
                              writer);
-    if (can_lock(h, LOCK_AT, false)) /* the holder has closed it since */
+    if (can_lock(h, LOCK_AT, false)) /* the lock's holder has closed the store meanwhile */
         return kvi_error_set(KV_EINUSE, "cannot open %s: another process has it open", dir_path);
     return kvi_error_set(KV_EINUSE, "cannot open %s for writing: it is open with KV_READ_ONLY",
                          dir_path);
@@ -97,7 +98,7 @@ static int take_lock(kvi_os_win_dir *d, const char *name, bool shared,
         (void)CloseHandle(h);
         return err;
     }
-    if (shared) /* if this fails, the reader is taken for one of another process */
+    if (shared) /* if this fails, this reader is later mistaken for a reader in another process */
         (void)lock_range(h, READERS_AT + GetCurrentProcessId(), 1, true);
     d->lock = h;
     d->is_lock_shared = shared;

@@ -23,9 +23,10 @@
 #include "system/base/hash.h"
 
 #define FIRST_PAUSE_NS KVI_MS_NS
-#define HELD_PAUSES    12u   /* retries while a file is held; 4 seconds in all */
-#define DENIED_PAUSES  7u    /* retries if an open is denied; an eighth of a second in all */
-#define RIGHTS_MAX     1024u /* bytes of a security descriptor that are compared */
+#define HELD_PAUSES    12u /* retries while another handle holds the file open; 4 seconds in all */
+/* Retries if an open is denied; their pauses total an eighth of a second. */
+#define DENIED_PAUSES  7u
+#define RIGHTS_MAX     1024u /* limit on the bytes compared of two security descriptors */
 
 /* FileDispositionInfoEx, FileRenameInfoEx and their flags, which older headers lack. */
 #define DISPOSITION_EX    ((FILE_INFO_BY_HANDLE_CLASS)21)
@@ -75,7 +76,7 @@ static DWORD open_once(const kvi_os_win_dir *d, const char *name, kvi_os_win_how
     return error;
 }
 
-/* Opens and describes a name. */
+/* Opens the file with this name, and reads its attributes into *info. */
 static DWORD open_name(const kvi_os_win_dir *d, const char *name, kvi_os_win_how how, HANDLE *out,
                        BY_HANDLE_FILE_INFORMATION *info)
 {
@@ -135,7 +136,7 @@ static uint64_t file_id(const BY_HANDLE_FILE_INFORMATION *info)
     return (uint64_t)info->nFileIndexHigh << 32 | info->nFileIndexLow;
 }
 
-/* FAT has no time of change, and reports 0. */
+/* Returns the file's change time. FAT does not record one, and reports 0. */
 static uint64_t changed_ns(HANDLE h)
 {
     static const uint64_t tick_ns = 100;
@@ -146,7 +147,8 @@ static uint64_t changed_ns(HANDLE h)
     return (uint64_t)times.ChangeTime.QuadPart * tick_ns;
 }
 
-/* Opens the file, because the size in a directory entry may be outdated. */
+/* Gets the file's attributes by opening it, because the size in a directory entry may be
+ * outdated. */
 static int describe(const kvi_os_win_dir *d, const char *name, bool follows, kvi_os_entry *out)
 {
     kvi_os_win_how how = to_describe;
@@ -188,8 +190,9 @@ int kvi_os_win_stat(kvi_os_dir *base, const char *name, kvi_os_entry *out)
     return err;
 }
 
-/* A copy may get the creation time of its original, so the number also depends on the file's id.
- * That id can change on FAT, which is told from NTFS and ReFS by its lack of access control. */
+/* *number tells a file from its copies. A copy may get the creation time of its original, so the
+ * number also depends on the file's id. But that id can change on FAT. Unlike NTFS and ReFS, FAT
+ * has no access control, which is how it is recognized. */
 int kvi_os_win_birth(kvi_os_dir *base, const char *name, uint64_t *number)
 {
     const kvi_os_win_dir *d = kvi_os_win_dir_of(base);
@@ -224,7 +227,7 @@ static DWORD set_name(const kvi_os_win_dir *d, HANDLE h, const char *name, bool 
     if (info) {
         info->FileNameLength = (DWORD)len;
         memcpy((char *)info + offsetof(FILE_RENAME_INFO, FileName), path, len);
-        /* For RENAME_EX, this field is the lowest byte of the flags. */
+        /* With RENAME_EX, Windows reads ReplaceIfExists as the lowest byte of a flags field. */
         info->ReplaceIfExists = replace ? DELETE_OR_REPLACE | POSIX_SEMANTICS : 0;
         error = set_info(h, RENAME_EX, info, sizeof *info + len);
         info->ReplaceIfExists = replace;
@@ -264,8 +267,8 @@ int kvi_os_win_rename_new(kvi_os_dir *base, const char *from, const char *to)
 
 /* --- deleting ----------------------------------------------------------------------------- */
 
-/* Deletes without POSIX semantics. The open comes first, so the file is deleted even if the process
- * is killed after the rename, or if the rename fails. */
+/* Deletes without POSIX semantics. The file is first opened for deletion and then renamed. So it is
+ * deleted even if the process is killed after the rename, or if the rename fails. */
 static DWORD delete_aside(const kvi_os_win_dir *d, const char *name)
 {
     char aside[KVI_OS_NAME_MAX + 1];
@@ -327,8 +330,8 @@ int kvi_os_win_unlink(kvi_os_dir *base, const char *name)
 
 /* --- linking ------------------------------------------------------------------------------ */
 
-/* Returns whether the file has the access control list of a new file of `to`, which the lock file
- * shows. All names of a file share one list. */
+/* Returns whether the file has the access control list that a new file in `to` would get. The lock
+ * file in `to` serves as the model. All hard links of a file share one list. */
 static bool has_rights_of_new(const WCHAR *path, const kvi_os_win_dir *to)
 {
     uint64_t file[RIGHTS_MAX / sizeof(uint64_t)] = {0}, lock[RIGHTS_MAX / sizeof(uint64_t)] = {0};

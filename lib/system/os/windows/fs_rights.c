@@ -6,7 +6,8 @@
 #include <sddl.h>
 #include <stdio.h>
 
-/* In SDDL: inherits nothing, and passes full access on to its files. %s is the user. */
+/* The access rights of a private directory, in SDDL. The directory inherits no rights, and its
+ * files inherit full access. %s is the user. */
 #define PRIVATE_RIGHTS "D:P(A;OICI;FA;;;SY)(A;OICI;FA;;;BA)(A;OICI;FA;;;%s)"
 #define SID_TEXT_MAX   192u
 

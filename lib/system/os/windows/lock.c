@@ -49,7 +49,8 @@ bool kvi_os_mutex_try(kvi_os_mutex *m)
 
 void kvi_os_mutex_unlock(kvi_os_mutex *m)
 {
-    kvi_os_jitter *jitter = m->jitter; /* the next holder may free the mutex */
+    /* Read before the unlock, because the next holder may free the mutex. */
+    kvi_os_jitter *jitter = m->jitter;
 
     kvi_os_ranks_unlock(m);
     ReleaseSRWLockExclusive((SRWLOCK *)&m->m);
@@ -80,7 +81,7 @@ void kvi_os_cond_wait(kvi_os_cond *c, kvi_os_mutex *m)
     wait_ms(c, m, INFINITE);
 }
 
-/* A timeout of Windows may come a tick early, so the clock decides. */
+/* A Windows wait may time out a tick early, so the result is taken from the clock. */
 bool kvi_os_cond_wait_until(kvi_os_cond *c, kvi_os_mutex *m, uint64_t end_ns)
 {
     uint64_t now = kvi_os_mono_ns(kvi_os_clock_real());

@@ -14,7 +14,7 @@ typedef struct kvi_native_thread {
 } kvi_native_thread;
 
 /* FlushProcessWriteBuffers() is a barrier on all threads. But programs for Windows also run under
- * Wine, where it may do nothing. */
+ * Wine, where that function may do nothing. So it is not relied on. */
 #define KVI_NATIVE_LACKS_BARRIER
 
 #endif

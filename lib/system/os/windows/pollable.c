@@ -14,7 +14,7 @@
 
 #define ARRIVAL_NS (10 * KVI_MS_NS) /* longest wait for a datagram that was sent */
 
-/* Returns whether there was a datagram. */
+/* Drains the socket. Returns whether there was a datagram. */
 static bool receive_all(SOCKET s)
 {
     bool any = false;
@@ -44,7 +44,7 @@ static int open_socket(SOCKET *out)
         (void)closesocket(s);
         return error;
     }
-    (void)receive_all(s); /* drop what others have sent before the connect */
+    (void)receive_all(s); /* drop datagrams that other senders sent before connect() */
     *out = s;
     return 0;
 }
@@ -83,8 +83,8 @@ void kvi_os_pollable_fill(int tx_fd)
     (void)send((SOCKET)tx_fd, (const char *)&one, sizeof one, 0);
 }
 
-/* A datagram may arrive after its send has returned. So this waits for it: if it stayed unread, the
- * application's loop would spin. */
+/* A datagram may arrive after its send has returned. So this function waits for the datagram. An
+ * unread one would make the application's event loop spin. */
 void kvi_os_pollable_drain(int fd)
 {
     if (!receive_all((SOCKET)fd) && kvi_os_readable(fd, ARRIVAL_NS))
