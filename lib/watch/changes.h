@@ -15,8 +15,10 @@
 
 #include "watch/keys.h"
 
-#define KVI_WATCH_CHANGES_BYTES   ((size_t)64 << 10) /* base limit of a set's memory */
-#define KVI_WATCH_CHANGES_DIVISOR 4u /* the limit grows by 1 / this of the known keys' memory */
+/* Base memory limit of a set of changed keys. */
+#define KVI_WATCH_CHANGES_BYTES   ((size_t)64 << 10)
+/* The limit grows by the memory of the watch's known keys, divided by this. */
+#define KVI_WATCH_CHANGES_DIVISOR 4u
 
 typedef struct kvi_watch_change {
     kvi_watch_key key;
@@ -26,24 +28,25 @@ typedef struct kvi_watch_change {
 /** A set of changed keys. Its address must not change. */
 typedef struct kvi_watch_changes {
     kvi_watch_keys keys;
-    kvi_list order; /* kvi_watch_change.key.link, oldest first; may be read */
+    kvi_list order; /* kvi_watch_change.key.link, oldest first; other modules may read this list */
     size_t limit;
 } kvi_watch_changes;
 
-/** Does not allocate. seed is a secret of the store. */
+/** Does not allocate. `seed` is the store's secret hash seed. */
 void kvi_watch_changes_init(kvi_watch_changes *c, kvi_watch_pool *pool, uint64_t seed);
 /** Removes all keys. The set then holds no memory. */
 void kvi_watch_changes_clear(kvi_watch_changes *c);
 
-/** Raises the set's limit for a reader whose known keys take known_bytes. Such a reader needs
- *  longer for a listing, so more changes must fit meanwhile. */
+/** Raises the set's memory limit for a watch that tracks known_bytes of keys. The more keys a watch
+ *  tracks, the longer it takes to list them, so more changes must fit meanwhile. */
 void kvi_watch_changes_allow_for(kvi_watch_changes *c, size_t known_bytes);
 
-/** Adds a key, or gives it a new number. Returns false if the set or its pool is full, or if there
- *  is no memory; the set is then unchanged. */
+/** Adds a key with the number of its change. If the set has the key already, updates that number.
+ *  Returns false if the set or its pool is full, or if there is no memory; the set is then
+ *  unchanged. */
 bool kvi_watch_changes_add(kvi_watch_changes *c, kvi_slice key, uint64_t number) KVI_NODISCARD;
 
-/** Removes the keys whose last change has at most this number. */
+/** Removes the keys whose last change has a sequence number of at most `number`. */
 void kvi_watch_changes_drop(kvi_watch_changes *c, uint64_t number);
 
 /** Moves all keys to `to`, which is empty. */

@@ -8,7 +8,7 @@
  * 3. Adding and removing a range moves a part of the array, 8 bytes for each range. An empty index
  *    holds no memory.
  *
- * The owner synchronizes access.
+ * The caller must synchronize access to the index.
  */
 #ifndef KVI_WATCH_INDEX_H
 #define KVI_WATCH_INDEX_H

@@ -134,7 +134,8 @@ void kvi_watch_keys_remove(kvi_watch_keys *t, kvi_watch_key *k)
     kvi_watch_pool_free(t->pool, k, size);
     t->bytes -= kvi_watch_pool_cost(size);
     t->count--;
-    /* If there is no memory for fewer buckets, the old ones stay. */
+    /* Shrink the hash table. If allocating the smaller bucket array fails, the old array stays in
+     * use. */
     if (t->count == 0)
         (void)rehash(t, 0);
     else if (t->count == t->bucket_count / KEYS_SPARSE)

@@ -30,20 +30,20 @@ typedef struct kvi_watch_keys {
     size_t bytes;
     uint32_t count;
     uint32_t bucket_count; /* 0 or a power of two */
-    uint32_t head;         /* size of the owner's struct */
+    uint32_t head;         /* size of the owner's struct, which precedes the bytes of each key */
 } kvi_watch_keys;
 
 /** Initializes an empty table, without allocating. A table without keys needs no deinit. */
 void kvi_watch_keys_init(kvi_watch_keys *t, kvi_watch_pool *pool, uint64_t seed, size_t head);
 
-/** Returns NULL if the table does not have the key. */
+/** Returns the entry of a key, or NULL if the table does not have the key. */
 kvi_watch_key *kvi_watch_keys_find(const kvi_watch_keys *t, kvi_slice key);
 
 /** Returns the amount by which kvi_watch_keys_add() of a key of len bytes would raise `bytes`. */
 size_t kvi_watch_keys_cost(const kvi_watch_keys *t, size_t len);
 
-/** Adds a copy of a key that is not in the table, and appends it to list. The owner's fields are 0.
- *  Fails like kvi_watch_pool_alloc(). */
+/** Adds a copy of a key that is not in the table, and appends it to list. The caller's own fields
+ *  in the new entry are zeroed. Fails like kvi_watch_pool_alloc(). */
 int kvi_watch_keys_add(kvi_watch_keys *t, kvi_slice key, kvi_list *list, kvi_watch_key **out)
     KVI_NODISCARD;
 

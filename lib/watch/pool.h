@@ -14,7 +14,7 @@
 #include "system/base/budget.h"
 #include "system/base/mem.h"
 
-#define KVI_WATCH_BLOCK_OVERHEAD 16u /* bytes that an allocator needs for a block */
+#define KVI_WATCH_BLOCK_OVERHEAD 16u /* an allocator's overhead per block, in bytes */
 
 typedef struct kvi_watch_pool {
     const kvi_mem *mem; /* borrowed */

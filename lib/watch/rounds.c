@@ -6,15 +6,16 @@
 #include "system/base/check.h"
 #include "system/base/error.h"
 
-/** A key with the version that the watch has reported last. The version is 0 if a listing has found
- *  the key, and it was not reported yet. */
+/** A key, and its version as the watch last reported it. The version is 0 if a scan has found the
+ *  key, but the watch has not reported it yet. */
 typedef struct known_key {
     kvi_watch_key key;
     uint64_t version;
-    struct expiry_timer *timer; /* NULL: it does not expire */
+    struct expiry_timer *timer; /* NULL: the key does not expire */
 } known_key;
 
-/** An entry of `timers`. Its key is the expiry, or KVI_WATCH_NEVER until the key is read. */
+/** An entry of `timers`. Its heap key is the expiry time, or KVI_WATCH_NEVER until the watched key
+ *  has been read. */
 typedef struct expiry_timer {
     kvi_heap_node node;
     known_key *of;
@@ -58,7 +59,7 @@ static int check_limit(const kvi_watch_rounds *r, size_t more)
                          (unsigned)r->known.count, r->limit);
 }
 
-/** Sets the thread's error detail for an error of the pool. */
+/** Sets the thread's error detail for a failed allocation from the watches' memory pool. */
 static int pool_error(const kvi_watch_rounds *r, int err)
 {
     if (err != KV_ETOOBIG)
@@ -69,7 +70,7 @@ static int pool_error(const kvi_watch_rounds *r, int err)
                          r->known.pool->limit);
 }
 
-/** Adds a key that is still to be read. */
+/** Adds a key to the watch's known keys. Its value is still to be read. */
 static int add_known(kvi_watch_rounds *r, kvi_slice key, known_key **out)
 {
     kvi_watch_key *k;
@@ -200,7 +201,8 @@ void kvi_watch_rounds_mark_all(kvi_watch_rounds *r)
     r->key_changed = !r->list;
 }
 
-/** Empties the set, and marks its keys as changed for the next round. */
+/** Marks the keys of `set` as changed, so that the watch's next round reads them. Then empties
+ *  `set`. */
 static void mark_again(kvi_watch_rounds *r, kvi_watch_changes *set)
 {
     KVI_LIST_EACH(l, &set->order)
@@ -313,7 +315,8 @@ size_t kvi_watch_rounds_peek(const kvi_watch_rounds *r, kvi_slice *keys, size_t 
     return count;
 }
 
-/** Ends this round's work on a key. taken is the key's entry in r->taken, or NULL. */
+/** Marks a key as done for the watch's current round of reads. `taken` is the key's entry in
+ *  r->taken, or NULL. */
 static void finish_key(kvi_watch_rounds *r, kvi_watch_key *taken)
 {
     r->key_taken = false;
@@ -321,7 +324,8 @@ static void finish_key(kvi_watch_rounds *r, kvi_watch_key *taken)
         kvi_watch_keys_remove(&r->taken.keys, taken);
 }
 
-/** Stores the version of a key that has a value. k: its entry, or NULL. */
+/** Stores the version of a key that has a value. k is the key's entry among the known keys, or NULL
+ *  if it has none yet. */
 static int remember(kvi_watch_rounds *r, known_key *k, kvi_slice key, uint64_t version,
                     int64_t expires_ms)
 {
@@ -361,7 +365,8 @@ int kvi_watch_rounds_note(kvi_watch_rounds *r, kvi_slice key, uint64_t version, 
     return KV_OK;
 }
 
-/** Returns whether this is the first failure since the last KV_EVENT_CURRENT. */
+/** Returns whether this is the first failure since the watch last reported that it is up to date
+ *  (KV_EVENT_CURRENT). */
 static bool note_failure(kvi_watch_rounds *r)
 {
     bool first = !r->failing;
