@@ -9,20 +9,13 @@
 #include "engine/lsm/policy/pick.h"
 #include "engine/lsm/policy/table_size.h"
 #include "engine/lsm/space/ballast.h"
+#include "engine/lsm/space/reserve.h"
 #include "system/base/check.h"
 #include "system/base/retry.h"
 
-#define PAUSE_MIN_NS    (10 * KVI_MS_NS)
-#define MANIFEST_RECORD 256u /* bytes of a table's manifest entry, without its keys */
-#define WORK_BYTES      (UINT64_C(768) << 10) /* buffers of a flush and a compaction */
-/* For a store in memory: the number of keys to reserve memory for. These keys are in the buffers of
- * a flush and a compaction, and in the bounds and indexes of the parts of a split table. */
-#define WORK_KEYS       96u
-/* How many times the key of a table with one entry is stored: in the table's block, index and
- * bounds, and in the manifest. */
-#define PART_KEYS       8u
+#define PAUSE_MIN_NS (10 * KVI_MS_NS)
 /* A delete is assumed to free at least this many bytes, however small average entries are. */
-#define ENTRY_LEAST     64u
+#define ENTRY_LEAST  64u
 
 #define BALLAST_USUAL  (UINT64_C(256) << 10)
 /* capped, because some file systems can allocate space only by writing it. */
@@ -36,134 +29,7 @@
 
 static const kvi_backoff FAILURE_PAUSES = {.first_ns = PAUSE_MIN_NS, .max_ns = KVI_SECOND_NS};
 
-/* --- the reserve -------------------------------------------------------------------------- */
-
-/** Returns the bytes of the entries in the memtables. */
-static uint64_t unflushed_bytes(kvi_lsm *l)
-{
-    uint64_t bytes;
-
-    kvi_os_mutex_lock(&l->write_lock);
-    bytes = kvi_lsm_view_unflushed_bytes(atomic_load(&l->view));
-    kvi_os_mutex_unlock(&l->write_lock);
-    return bytes;
-}
-
-/** The size of a version's largest table, and the length of the longest key that bounds any of its
- *  tables, in bytes. */
-typedef struct extremes {
-    uint64_t table, key;
-} extremes;
-
-static extremes extremes_of(const kvi_version *v)
-{
-    extremes most = {0, 0};
-
-    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
-        for (uint32_t i = 0; i < v->level[level].count; i++) {
-            const kvi_version_file *f = v->level[level].files[i];
-
-            most.table = kvi_max_u64(most.table, f->size);
-            most.key = kvi_max_u64(most.key, kvi_max_size(f->smallest.len, f->largest.len));
-        }
-    return most;
-}
-
-/** Returns the total length of the first and the last key of every table. */
-static uint64_t bounds_bytes(const kvi_version *v)
-{
-    uint64_t bytes = 0;
-
-    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
-        for (uint32_t i = 0; i < v->level[level].count; i++)
-            bytes += v->level[level].files[i]->smallest.len + v->level[level].files[i]->largest.len;
-    return bytes;
-}
-
-/** Returns the size of the largest compaction to keep space for. `meanwhile` is the part of the
- *  disk reserve for other work during the compaction. A usual compaction takes all of levels 0 and
- *  1, or one table of a lower level with the tables under it. A table exceeds its target size by
- *  one entry at most. A compaction that would exceed the limit of the reserve is divided, down to a
- *  few tables (pick.h). The result also covers the running compaction, which may be larger if there
- *  was space for it. */
-static uint64_t compaction_bytes(const kvi_lsm *l, const kvi_version *v, uint64_t meanwhile)
-{
-    uint64_t upper = v->level[0].bytes + v->level[1].bytes;
-    uint64_t table = l->shape.table_bytes + l->shape.memtable_bytes;
-    uint64_t lower = l->shape.merge_tables * l->shape.table_bytes + 2 * table;
-    uint64_t most = l->shape.reserve_bytes - kvi_min_u64(meanwhile, l->shape.reserve_bytes);
-    uint64_t usual = kvi_min_u64(kvi_max_u64(upper, lower), most);
-    uint64_t least = KVI_LSM_PICK_SPLIT_TABLES * extremes_of(v).table;
-    uint64_t next = kvi_min_u64(kvi_version_bytes(v), kvi_max_u64(usual, least));
-
-    return kvi_max_u64(next, atomic_load(&l->disk_space.compacting));
-}
-
-uint64_t kvi_lsm_disk_space_least_reserve(const kvi_lsm *l)
-{
-    /* A store in memory needs space to flush one memtable, and for the next two memtables. The
-     * memory budget already counts the existing memtables. */
-    if (l->ephemeral)
-        return 3 * (uint64_t)l->shape.memtable_bytes + WORK_BYTES;
-    return KVI_MANIFEST_AHEAD + (l->log ? l->shape.segment_bytes : 0);
-}
-
-/** Returns the bytes that other work writes while the largest compaction runs: the memtables, the
- *  next log segment, the manifest, and further deletes. */
-static uint64_t meanwhile_bytes(kvi_lsm *l, const kvi_version *v)
-{
-    uint64_t bytes = kvi_lsm_disk_space_least_reserve(l);
-
-    if (l->ephemeral)
-        return bytes + WORK_KEYS * extremes_of(v).key;
-    bytes +=
-        unflushed_bytes(l) + MANIFEST_RECORD * (uint64_t)kvi_lsm_table_count(v) + bounds_bytes(v);
-    return bytes + kvi_min_u64(kvi_version_bytes(v) / 8, 2 * (uint64_t)l->shape.memtable_bytes);
-}
-
-static uint64_t average_key(const kvi_version *v)
-{
-    return bounds_bytes(v) / kvi_max_u64(2 * (uint64_t)kvi_lsm_table_count(v), 1);
-}
-
-/** Returns the extra reserve for long keys on a small disk: each table repeats its first and last
- *  key, and so does the manifest (disk_space.h, rule 13). Returns 0 on other disks. */
-static uint64_t description_bytes(const kvi_lsm *l, const kvi_version *v)
-{
-    uint64_t key = average_key(v), tables = kvi_lsm_table_count(v);
-    uint64_t parts = kvi_min_u64(tables, l->shape.memtable_bytes / (key + 1) + 1);
-
-    if (!atomic_load(&l->room.tight))
-        return 0;
-    return kvi_min_u64(PART_KEYS * parts * key + bounds_bytes(v), kvi_version_bytes(v));
-}
-
-uint64_t kvi_lsm_disk_space_part_bytes(const kvi_lsm *l, const kvi_version *v)
-{
-    return atomic_load(&l->room.tight) ? KVI_LSM_DISK_BLOCK + PART_KEYS * average_key(v) : 0;
-}
-
-/** Returns the average size of the entries that are not deletes; 0: there are none. */
-static uint64_t entry_bytes(const kvi_version *v)
-{
-    uint64_t values = 0;
-
-    for (uint32_t level = 0; level < KVI_LSM_LEVELS; level++)
-        for (uint32_t i = 0; i < v->level[level].count; i++)
-            values += v->level[level].files[i]->entries - v->level[level].files[i]->deletes;
-    return values > 0 ? kvi_version_bytes(v) / values : 0;
-}
-
-static uint64_t reserve_bytes(kvi_lsm *l)
-{
-    kvi_version *v = kvi_lsm_version_current(l);
-    uint64_t bytes = meanwhile_bytes(l, v);
-
-    bytes += compaction_bytes(l, v, bytes) + description_bytes(l, v);
-    atomic_store(&l->disk_space.entry_bytes, entry_bytes(v));
-    kvi_version_unref(v);
-    return bytes;
-}
+/* --- free space --------------------------------------------------------------------------- */
 
 /** Records the remaining disk space, for use in reports. */
 static void note_left(kvi_lsm *l, uint64_t left)
@@ -206,7 +72,7 @@ uint64_t kvi_lsm_disk_space_for_compaction(kvi_lsm *l, const kvi_version *v)
 {
     uint64_t left = kvi_lsm_disk_space_available(l);
 
-    return left - kvi_min_u64(meanwhile_bytes(l, v), left / 2);
+    return left - kvi_min_u64(kvi_lsm_reserve_meanwhile_bytes(l, v), left / 2);
 }
 
 /** Returns whether compactions must wait for a flush. On a small disk, a flush has priority for the
@@ -220,7 +86,7 @@ static bool flush_goes_first(kvi_lsm *l)
     kvi_os_mutex_lock(&l->write_lock);
     waits = l->imm_count > 0 && l->disk_space.failures == 0;
     kvi_os_mutex_unlock(&l->write_lock);
-    return waits && unflushed_bytes(l) <= kvi_lsm_disk_space_available(l);
+    return waits && kvi_lsm_reserve_unflushed_bytes(l) <= kvi_lsm_disk_space_available(l);
 }
 
 bool kvi_lsm_disk_space_awaits_flush(kvi_lsm *l, const kvi_version *v)
@@ -274,8 +140,8 @@ static uint64_t full_ballast_bytes(const kvi_lsm *l, const kvi_version *v, uint6
                         ? BALLAST_MOST
                         : kvi_min_u64(kvi_max_u64(usual, BALLAST_USUAL), BALLAST_MOST);
 
-    return kvi_min_u64(reserve,
-                       kvi_max_u64(most, KVI_LSM_PICK_SPLIT_TABLES * extremes_of(v).table));
+    return kvi_min_u64(
+        reserve, kvi_max_u64(most, KVI_LSM_PICK_SPLIT_TABLES * kvi_lsm_reserve_largest_table(v)));
 }
 
 /** Returns whether the store may be near an undetected disk quota. The store skips the trial
@@ -333,7 +199,7 @@ void kvi_lsm_disk_space_stop(kvi_lsm *l)
     if (!l->disk_space.ballast)
         return;
     atomic_store(&l->disk_space.ballast->started, false);
-    resize_ballast(l, reserve_bytes(l), kvi_lsm_ballast_files_are_scarce(l));
+    resize_ballast(l, kvi_lsm_reserve_bytes(l), kvi_lsm_ballast_files_are_scarce(l));
 }
 
 /* --- measurements ------------------------------------------------------------------------- */
@@ -368,7 +234,7 @@ static void find_room(kvi_lsm *l)
     const kvi_lsm_ballast *b = l->disk_space.ballast;
 
     if (b && atomic_load(&b->written))
-        kvi_lsm_ballast_probe(l, reserve_bytes(l) + l->shape.memtable_bytes);
+        kvi_lsm_ballast_probe(l, kvi_lsm_reserve_bytes(l) + l->shape.memtable_bytes);
     else if (b && l->room.followed && kvi_lsm_disk_space_reported(l) < kvi_lsm_sizes_ample_room(l))
         /* The filler files (ballast) count as space that the store can use. */
         kvi_lsm_ballast_find(l);
@@ -381,7 +247,7 @@ static void find_room(kvi_lsm *l)
 static uint64_t hold_reserve(kvi_lsm *l)
 {
     const kvi_lsm_ballast *b = l->disk_space.ballast;
-    uint64_t reserve = reserve_bytes(l);
+    uint64_t reserve = kvi_lsm_reserve_bytes(l);
 
     if (!b || !atomic_load(&b->started))
         return reserve;
@@ -389,7 +255,7 @@ static uint64_t hold_reserve(kvi_lsm *l)
     if (atomic_load(&l->disk_space.lacks) != KVI_LSM_LACKS_BYTES)
         return reserve;
     find_room(l);
-    reserve = reserve_bytes(l);
+    reserve = kvi_lsm_reserve_bytes(l);
     resize_ballast(l, reserve, l->room.followed);
     return reserve;
 }
@@ -499,7 +365,8 @@ bool kvi_lsm_disk_space_has_half_reserve(kvi_lsm *l)
 
     if (has) {
         kvi_version *v = kvi_lsm_version_current(l);
-        uint64_t needed = compaction_bytes(l, v, meanwhile_bytes(l, v));
+        uint64_t needed =
+            kvi_lsm_reserve_compaction_bytes(l, v, kvi_lsm_reserve_meanwhile_bytes(l, v));
 
         kvi_version_unref(v);
         has = kvi_lsm_disk_space_available(l) > needed;
