@@ -6,6 +6,7 @@
 #include "cluster/rebalance/orphans.h"
 
 #include "cluster/handoff/delivery.h"
+#include "cluster/rebalance/orphan_owners.h"
 #include "cluster/replica/stored/key.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
@@ -29,14 +30,6 @@ void kvi_orphans_deinit(kvi_orphans *s)
 static bool is_leaving(const kvi_cluster *c)
 {
     return kvi_cluster_leaves(c, c->self);
-}
-
-/* Returns the ring that names the future owners: the target of a plan, if there is one. */
-static const kvi_ring *final_ring(const kvi_ring *ring)
-{
-    const kvi_ring *target = kvi_ring_target(ring);
-
-    return target ? target : ring;
 }
 
 static bool may_walk(const kvi_orphans *s)
@@ -263,75 +256,6 @@ static bool all_know(const kvi_orphans *s)
     return s->heard == s->epoch || is_leaving(cluster_of(s));
 }
 
-/* Returns true if the ring change in progress gives the partition to `owner` while this node still
- * owns that partition. If so, `owner` fetches the data itself (incoming.h). */
-static bool takes_over(const kvi_orphans *s, uint32_t partition, unsigned placement, uint64_t owner)
-{
-    const kvi_ring *ring = cluster_of(s)->ring;
-
-    return kvi_ring_is_primary(ring, partition, placement, cluster_of(s)->self) &&
-           !kvi_ring_is_primary(ring, partition, placement, owner);
-}
-
-/* Returns true if this node has to send the data of a partition to this owner. */
-static bool is_for(const kvi_orphans *s, uint32_t space, uint32_t partition, uint64_t owner)
-{
-    const kvi_ring *ring = cluster_of(s)->ring;
-    unsigned placement = kvi_ring_space_of(ring, space)->placement;
-
-    return kvi_ring_is_primary(final_ring(ring), partition, placement, owner) &&
-           !takes_over(s, partition, placement, owner);
-}
-
-/* Returns true if this node need not wait for `node`. That requires that `node` was declared lost,
- * or was replaced while absent. If `node` owns partitions of the batch (`owns`), this node skips it
- * only when leaving the ring, and otherwise keeps the data until `node` returns or is replaced. If
- * `node` owns no partition of the batch, it is always skipped, because it must adopt the newest
- * ring before its messages are accepted again (decisions/missed.c). */
-static bool is_passed_over(const kvi_ring *ring, uint64_t node, bool owns, bool leaving)
-{
-    return kvi_ring_is_lost_or_missed(ring, node) && (leaving || !owns);
-}
-
-/* Returns the lowest node id above s->owner among the owners that must be sent orphaned partitions
- * of the batch; 0: none. */
-static uint64_t next_owner(const kvi_orphans *s)
-{
-    const kvi_cluster *c = cluster_of(s);
-    uint64_t lowest = 0;
-
-    for (uint32_t i = 0; i < s->batch.count; i++) {
-        const kvi_orphan *o = &s->batch.entries[i];
-        uint64_t nodes[KVI_RING_N_MAX];
-        unsigned placement = kvi_ring_space_of(c->ring, o->space)->placement;
-        unsigned count = kvi_ring_primaries(final_ring(c->ring), o->partition, placement, nodes);
-
-        for (unsigned k = 0; k < count; k++)
-            if (nodes[k] > s->owner && (lowest == 0 || nodes[k] < lowest) && nodes[k] != c->self &&
-                !takes_over(s, o->partition, placement, nodes[k]) &&
-                !is_passed_over(c->ring, nodes[k], true, is_leaving(c)))
-                lowest = nodes[k];
-    }
-    return lowest;
-}
-
-/* Returns the next member that must be asked whether it has adopted the ring: the one with the
- * lowest id above s->owner. Returns 0 if there is none. */
-static uint64_t next_member(const kvi_orphans *s)
-{
-    const kvi_cluster *c = cluster_of(s);
-    uint32_t count;
-    const kvi_ring_member *members = kvi_ring_members(c->ring, &count);
-
-    for (uint32_t i = 0; i < count; i++) {
-        uint64_t node = members[i].node_id;
-
-        if (node > s->owner && node != c->self && !is_passed_over(c->ring, node, false, false))
-            return node;
-    }
-    return 0;
-}
-
 /* Notes that this scan leaves orphaned data behind, because an owner may lack it. A leaving node
  * does not record that yet, because it first retries (end_or_repeat()). */
 static void note_left(kvi_orphans *s)
@@ -347,7 +271,7 @@ static void pass_over(kvi_orphans *s, uint64_t owner)
     for (uint32_t i = 0; i < s->batch.count; i++) {
         kvi_orphan *o = &s->batch.entries[i];
 
-        o->stays = o->stays || is_for(s, o->space, o->partition, owner);
+        o->stays = o->stays || kvi_orphans_go_to(s, o->space, o->partition, owner);
     }
 }
 
@@ -378,7 +302,7 @@ static int push(kvi_exchange *x)
         const kvi_trees_slot *slot = kvi_trees_slot_of(s->sync->trees, o->space, o->partition);
         kvi_exchange_range range = {.space = o->space, .keys = !slot || !slot->known};
 
-        if (o->space == whole || !is_for(s, o->space, o->partition, x->peer))
+        if (o->space == whole || !kvi_orphans_go_to(s, o->space, o->partition, x->peer))
             continue;
         if (is_small(s, o->space)) {
             whole = o->space;
@@ -397,7 +321,7 @@ static bool includes(const kvi_exchange *x, uint32_t space, uint32_t partition)
     const kvi_orphans *s = x->user;
 
     return kvi_orphan_batch_has(&s->batch, space, partition) &&
-           is_for(s, space, partition, x->peer);
+           kvi_orphans_go_to(s, space, partition, x->peer);
 }
 
 static void incomplete(const kvi_exchange *x, uint32_t space, uint64_t first, uint64_t last)
@@ -439,7 +363,7 @@ static bool ask_nodes(kvi_orphans *s)
     const kvi_cluster *c = cluster_of(s);
 
     while (s->running < KVI_EXCHANGE_SOURCE_PEERS) {
-        uint64_t node = all_know(s) ? next_owner(s) : next_member(s);
+        uint64_t node = all_know(s) ? kvi_orphans_next_owner(s) : kvi_orphans_next_member(s);
 
         if (!node)
             break;
