@@ -4,12 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "sim/sim_order_visited.h"
 #include "system/base/error.h"
-#include "system/base/hash.h"
-
-#define VISITED_SLOTS_MIN 1024u
-#define VISITED_MAX       (1u << 20) /* limit on remembered search states, which take 32 MiB */
-#define NONE              UINT32_MAX
 
 struct kvi_order_event {
     uint64_t at;
@@ -50,8 +46,8 @@ int kvi_order_init(kvi_order *o, const kvi_mem *mem, uint32_t ops, uint32_t valu
     o->next = kvi_mem_zalloc(mem, nodes, sizeof *o->next);
     o->prev = kvi_mem_zalloc(mem, nodes, sizeof *o->prev);
     o->frames = kvi_mem_zalloc(mem, ops, sizeof *o->frames);
-    o->visited = kvi_mem_zalloc(mem, VISITED_SLOTS_MIN, sizeof *o->visited);
-    o->visited_slots = VISITED_SLOTS_MIN;
+    o->visited = kvi_mem_zalloc(mem, KVI_ORDER_VISITED_MIN, sizeof *o->visited);
+    o->visited_slots = KVI_ORDER_VISITED_MIN;
     return o->values && o->contexts && o->events && o->next && o->prev && o->frames && o->visited
                ? KV_OK
                : KV_ENOMEM;
@@ -66,96 +62,6 @@ void kvi_order_deinit(kvi_order *o)
     kvi_mem_free(o->mem, o->prev);
     kvi_mem_free(o->mem, o->frames);
     kvi_mem_free(o->mem, o->visited);
-}
-
-/* --- configurations ----------------------------------------------------------------------- */
-
-enum part { PART_OP = 1, PART_VALUE, PART_CONTEXT, PART_LOW, PART_HIGH };
-
-/** Adds the hash of one part of a search state to `sum`. Uses XOR, so a second call removes the
- *  part again. */
-static void toggle(kvi_order_sum *sum, enum part part, uint32_t number)
-{
-    uint64_t x = kvi_mix64(((uint64_t)part << 32 | number) + UINT64_C(0x9e3779b97f4a7c15));
-
-    sum->a ^= x;
-    sum->b ^= kvi_mix64(x + UINT64_C(0x9e3779b97f4a7c15));
-}
-
-/** Returns the hash table slot that holds the search state with this sum, or else the free slot
- *  where that state belongs. */
-static kvi_order_sum *visited_slot(kvi_order_sum *slots, size_t count, kvi_order_sum sum)
-{
-    size_t i = (size_t)sum.a & (count - 1);
-
-    while ((slots[i].a || slots[i].b) && (slots[i].a != sum.a || slots[i].b != sum.b))
-        i = (i + 1) & (count - 1);
-    return &slots[i];
-}
-
-static int visited_grow(kvi_order *o)
-{
-    size_t slots = o->visited_slots * 2;
-    kvi_order_sum *larger;
-
-    if (o->visited_count >= VISITED_MAX)
-        return KV_EUNCERTAIN;
-    larger = kvi_mem_zalloc(o->mem, slots, sizeof *larger);
-    if (!larger)
-        return KV_ENOMEM;
-    for (size_t i = 0; i < o->visited_slots; i++)
-        if (o->visited[i].a || o->visited[i].b)
-            *visited_slot(larger, slots, o->visited[i]) = o->visited[i];
-    kvi_mem_free(o->mem, o->visited);
-    o->visited = larger;
-    o->visited_slots = slots;
-    return KV_OK;
-}
-
-/** Empties the hash table of visited search states, by replacing it with a small one. Most
- *  histories need no large table. */
-static int visited_clear(kvi_order *o)
-{
-    kvi_order_sum *small;
-
-    if (o->visited_count == 0)
-        return KV_OK;
-    small = kvi_mem_zalloc(o->mem, VISITED_SLOTS_MIN, sizeof *small);
-    if (!small)
-        return KV_ENOMEM;
-    kvi_mem_free(o->mem, o->visited);
-    o->visited = small;
-    o->visited_slots = VISITED_SLOTS_MIN;
-    o->visited_count = 0;
-    return KV_OK;
-}
-
-/** Records the current state of the search as visited. Returns KVI_STALE if it was visited
- *  before. */
-static int visit(kvi_order *o)
-{
-    kvi_order_sum sum = {o->done.a ^ o->live.a, o->done.b ^ o->live.b}, *slot;
-    bool needed = !o->unconditional || o->values[o->value].gets > 0;
-
-    /* If no remaining answer depends on the key's value, hash all values alike, so that they count
-     * as one search state. */
-    toggle(&sum, PART_VALUE, needed ? o->value : NONE);
-    if (o->lacks_sums && o->numeric) {
-        toggle(&sum, PART_LOW, (uint32_t)o->number);
-        toggle(&sum, PART_HIGH, (uint32_t)((uint64_t)o->number >> 32));
-    }
-    if (o->visited_count >= o->visited_slots / 2) {
-        int err = visited_grow(o);
-
-        if (err)
-            return err;
-    }
-    slot = visited_slot(o->visited, o->visited_slots, sum);
-    if (slot->a || slot->b)
-        return KVI_STALE;
-    *slot = sum;
-    o->visited_count++;
-    return KV_OK;
 }
 
 /* --- the list of what is left --------------------------------------------------------------- */
@@ -347,7 +253,7 @@ static void linearize(kvi_order *o, uint32_t i, enum choice choice)
         unlink_node(o, end_of(i));
         o->left--;
     }
-    toggle(&o->done, PART_OP, i);
+    kvi_order_toggle(&o->done, KVI_ORDER_PART_OP, i);
     if (op->kind == KVI_ORDER_WRITE) {
         o->values[op->value].writes--;
         o->value = op->value;
@@ -361,7 +267,7 @@ static void linearize(kvi_order *o, uint32_t i, enum choice choice)
     }
     if (names_version(o, op) && c->version != o->version) {
         c->version = o->version;
-        toggle(&o->live, PART_CONTEXT, op->answer);
+        kvi_order_toggle(&o->live, KVI_ORDER_PART_CONTEXT, op->answer);
     }
 }
 
@@ -375,7 +281,7 @@ static kvi_order_frame undo(kvi_order *o)
         o->values[op->value].writes++;
     else if (op->kind == KVI_ORDER_GET && op->value != KVI_ORDER_PRESENT)
         o->values[op->value].gets++;
-    toggle(&o->done, PART_OP, f.op);
+    kvi_order_toggle(&o->done, KVI_ORDER_PART_OP, f.op);
     o->contexts[op->answer].version = f.named;
     o->value = f.value;
     o->numeric = f.numeric;
@@ -506,7 +412,7 @@ static int branch(kvi_order *o, uint32_t node, enum choice choice)
             if (!is_choice(o, node / 2, barrier, choice))
                 continue;
             linearize(o, node / 2, choice);
-            err = visit(o);
+            err = kvi_order_visit(o);
             if (err != KVI_STALE)
                 return err;
             (void)undo(o);
@@ -590,7 +496,7 @@ static int search(kvi_order *o, uint64_t steps_max)
 
 int kvi_order_search(kvi_order *o, const kvi_order_op *ops, uint32_t count, uint64_t steps_max)
 {
-    int err = visited_clear(o);
+    int err = kvi_order_visited_clear(o);
 
     if (err)
         return err;
