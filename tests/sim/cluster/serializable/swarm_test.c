@@ -37,7 +37,7 @@ static void print_totals(const serial_totals *t, double seconds)
         (unsigned long long)t->drops, (unsigned long long)t->vanished);
 }
 
-static char running[32]; /* names the seed if the library crashes */
+static char running[64]; /* names the seed if the library crashes */
 
 static void name_seed(int number)
 {
