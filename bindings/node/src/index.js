@@ -115,6 +115,7 @@ class KvLevel extends coordinating(AbstractLevel) {
         const store = this.#store;
         const stored = store.keys.stored(key);
         const snapshot = Snapshot.of(store, options);
+        store.assertMode();
         if (!snapshot) {
             store.handOverWrites(stored);
         }

@@ -37,7 +37,8 @@ class Store {
     #getsLeft = GETS_PER_TURN;
     /** @type {(() => void) | undefined} */ #onIdle;
     #maxQueueBytes = 0;
-    #checksMode = false; // the database has a tag, and its cluster has not answered yet
+    #checksMode = false; // This is a client with a tag, and its cluster has not answered yet.
+    #awaitsMode = false; // The request of #awaitMode() is pending.
     /** @type {Error | undefined} the outcome of all requests if the check has failed */ #wrongMode;
 
     /** @param {import("./keys").Keys} keys @param {boolean} inCluster */
@@ -53,10 +54,12 @@ class Store {
         return this.#handle;
     }
 
-    /** @param {object} options for the native module @param {number} maxQueueBytes */
+    /**
+     * @param {{ location: unknown }} options for the native module @param {number} maxQueueBytes
+     */
     async open(options, maxQueueBytes) {
         this.#maxQueueBytes = maxQueueBytes;
-        this.#checksMode = this.keys.hasTag;
+        this.#checksMode = this.keys.hasTag && options.location === undefined;
         this.#wrongMode = undefined;
         this.#handle = await addon.open({
             ...options, onReady: () => this.#step(), onTick: () => this.pauses.tick(),
@@ -178,6 +181,16 @@ class Store {
         }
     }
 
+    /** Throws if a client has the wrong mode. Blocks until the cluster has answered once. */
+    assertMode() {
+        if (this.#checksMode) {
+            this.#checkMode();
+        }
+        if (this.#wrongMode) {
+            throw this.#wrongMode;
+        }
+    }
+
     get #pendingCount() {
         return this.#pending.length - this.#freeIds.length;
     }
@@ -198,6 +211,10 @@ class Store {
             return false;
         }
         try {
+            if (this.#checksMode && item.writes) {
+                this.#awaitsMode = this.#awaitsMode || this.#awaitMode();
+                return false;
+            }
             return item.isPlainGet && this.#answerNow(item) || this.#handOver(item);
         } catch (error) {
             item.reject(error);
@@ -235,20 +252,49 @@ class Store {
     }
 
     /**
+     * Submits an empty batch, which libkv holds until the client knows its cluster. It writes
+     * nothing, and needs no replica of a sharded cluster. If it succeeds, #step() checks the mode.
+     * Otherwise the waiting writes fail with its error. Returns false under backpressure.
+     */
+    #awaitMode() {
+        const batch = addon.batch(this.handle);
+        const end = (/** @type {unknown} */ error) => {
+            this.#awaitsMode = false;
+            if (error && this.#checksMode) {
+                this.#waiting.drain((item) => {
+                    if (item instanceof Turn || !item.writes) {
+                        return this.#start(item, false);
+                    }
+                    item.reject(error);
+                    return true;
+                });
+            }
+        };
+        try {
+            return this.#handOver(
+                new Request(Call.BATCH, Form.NOTHING, batch, undefined, end, end));
+        } finally {
+            addon.free(batch); // A pending request keeps its batch.
+        }
+    }
+
+    /**
      * libkv lets any client use a serializable cluster. But with its tag, this database would not
      * see the keys of the nodes. Only such a cluster has transactions, and once it has answered,
      * asking for one does not wait.
      */
     #checkMode() {
-        this.#checksMode = false;
         try {
             addon.free(addon.transaction(this.handle));
-        } catch {
-            return;
+            this.#wrongMode = errorWith("KV_EINVAL", "The cluster is serializable: give the " +
+                "option 'policy: { serializable: true }' to the constructor",
+            { kvCode: "KV_EINVAL" });
+        } catch (error) {
+            if (/** @type {import("..").KvError} */ (error).kvCode === "KV_EUNAVAILABLE") {
+                throw error;
+            }
         }
-        this.#wrongMode = errorWith("KV_EINVAL", "The cluster is serializable: give the option " +
-            "'policy: { serializable: true }' to the constructor. The first writes without it " +
-            "may have been stored under the hash tag", { kvCode: "KV_EINVAL" });
+        this.#checksMode = false;
     }
 
     #advance() {

@@ -12,7 +12,7 @@ const { watchSettings } = require("./options");
 /** @typedef {import("..").WatchEvent<unknown, unknown>} WatchEvent */
 
 // After other errors of a request, libkv keeps trying.
-const FINAL_ERRORS = ["KV_ENOENT", "KV_ETOOBIG", "KV_ECANCELED"];
+const FINAL_ERRORS = ["KV_ENOENT", "KV_ETOOBIG", "KV_ECANCELED", "KV_EINVAL"];
 
 class Watch {
     /** @type {import("./types").Handle | undefined} */ #handle;

@@ -174,6 +174,44 @@ test("a node and a client with certificates record the policy of a keyspace", as
     t.match(await kvctl("policy"), /last.write.wins/);
 });
 
+test("the calls of a client before its first contact fail, or keep their order", async (t) => {
+    const [listen] = await freeAddresses(1);
+    const cluster = { seeds: [listen], key: Buffer.alloc(32, "key"), timeout: 30000 };
+    const [db, hasty, closed] = [30000, 200, 200].map((timeout) =>
+        new KvLevel(null, { cluster: { ...cluster, timeout } }));
+    await Promise.all([db, hasty, closed].map((client) => client.open()));
+    const calls = Promise.all([db.put("key", "1"), db.get("key"), db.del("key"), db.has("key"),
+        db.put("key", "2")]);
+    const failures = [hasty, closed].flatMap((client) => [client.put("lost", ""), client.get("a"),
+        client.clear({ limit: 1 }), client.del("key")]).map(failureOf);
+    t.throws(() => hasty.getSync("key"), { kvCode: "KV_EUNAVAILABLE" });
+    await closed.close();
+    t.same(new Set((await Promise.all(failures)).map(({ kvCode }) => kvCode)),
+        new Set(["KV_EUNAVAILABLE"]));
+    // A strong keyspace has no batches, which must not keep a client from learning the mode.
+    const node = new KvLevel(newLocation(),
+        { policy: { n: 1, strong: true }, cluster: { ...cluster, listen, create: true } });
+    const late = new KvLevel(null, { cluster });
+    t.teardown(() => Promise.all([db, hasty, late, node].map((each) => each.close())));
+    t.same(await calls, [undefined, "1", undefined, false, undefined]);
+    await whenAvailable(() => hasty.put("retried", ""));
+    await late.open();
+    const put = late.put("key", "3");
+    t.is(late.getSync("key"), "3");
+    await put;
+    t.same(await node.keys().all(), ["key", "retried"]);
+});
+
+test("a first write does not wait for a read that lacks replicas", async (t) => {
+    const cluster = await startCluster({ policy: { w: 1, r: "all" } });
+    const db = cluster.client();
+    t.teardown(() => Promise.all([db.close(), cluster.close()]));
+    await cluster.nodes[2].close();
+    const read = failureOf(db.get("other"));
+    await db.put("key", "value", { overwrite: true });
+    t.is((await read).kvCode, "KV_EUNAVAILABLE");
+});
+
 test("an open that waits for the cluster fails after the timeout", async (t) => {
     const cluster = { seeds: await freeAddresses(1), key: Buffer.alloc(32, "key"), timeout: 100 };
     const { cause } = await failureOf(new KvLevel(null, { keyspace: "named", cluster }).open());

@@ -79,6 +79,48 @@ test("clients go on when their members fail, and one without the policy is refus
     t.same(await cluster.nodes[0].iterator().all(), [["count", "3"]]);
 });
 
+test("a client without the policy writes nothing, and each first call fails", async (t) => {
+    const cluster = await startCluster({ policy });
+    t.teardown(cluster.close);
+    await cluster.nodes[0].put("key", "value");
+    const calls = {
+        put: (db) => db.put("key", "other"),
+        del: (db) => db.del("key"),
+        batch: (db) => db.batch().put("a", "1").put("b", "2").write(),
+        add: (db) => db.add("count"),
+        clear: (db) => db.clear(),
+        clearSome: (db) => db.clear({ limit: 1 }),
+        get: (db) => db.get("key"),
+        getSync: async (db) => db.getSync("key"),
+        keys: (db) => db.keys().all(),
+        watch: (db) => db.watch().next(),
+    };
+    // Each kind of call is the first of one client, and the others follow without a pause.
+    for (const [name, first] of Object.entries(calls)) {
+        const db = cluster.client();
+        await db.open();
+        const errors = await Promise.all([first, ...Object.values(calls)]
+            .map((call) => failureOf(call(db))));
+        await db.close();
+        t.same(errors.filter(({ code, message }) =>
+            code !== "KV_EINVAL" || !/serializable: true }' to the constructor$/.test(message)),
+        [], name);
+    }
+    t.same(await cluster.nodes[0].iterator().all(), [["key", "value"]]);
+});
+
+test("a client without the policy writes nothing to a cluster that starts late", async (t) => {
+    const cluster = await startCluster({ policy });
+    await cluster.close();
+    const db = cluster.client();
+    t.teardown(() => Promise.all([db.close(), cluster.close()]));
+    await db.open();
+    const failure = failureOf(db.put("key", "value"));
+    await Promise.all(cluster.nodes.map((node) => node.open()));
+    t.match((await failure).message, /serializable: true/);
+    t.same(await whenAvailable(() => cluster.nodes[0].keys().all()), []);
+});
+
 test("options that contradict the mode are refused", async (t) => {
     const cluster = { listen: "127.0.0.1:1" };
     t.throws(() => new KvLevel(newLocation(), { cluster: { ...cluster, tag: "t" }, policy }),
