@@ -40,7 +40,7 @@ int kv_space(kv *db, const char *name, const kv_policy *policy, kv **out)
         err = kvi_api_check_not_null(out, "out");
     /* A client refuses invalid fields before it waits to learn whether its cluster is
      * KV_SERIALIZABLE. */
-    if (!err && policy && db->store->layout->await_mode)
+    if (!err && policy && db->store->traits.data_is_remote)
         err = kvi_api_check_policy(policy, true);
     if (!err)
         err = kvi_api_learn_mode(db->store, NULL);
