@@ -25,13 +25,7 @@
 #include <kv.h>
 
 /** The kinds of keyspace. Each has a column in the table of the manual (table.h). */
-enum kvt_column {
-    KVT_STANDALONE,
-    KVT_SIBLINGS,
-    KVT_LAST_WRITE_WINS,
-    KVT_STRONG,
-    KVT_SERIALIZABLE
-};
+enum kvt_column { KVT_STANDALONE, KVT_SIBLINGS, KVT_LAST_WRITE_WINS, KVT_STRONG, KVT_SERIALIZABLE };
 
 /** The numbers of calls that faults have ended. */
 typedef struct kvt_failures {
