@@ -61,7 +61,7 @@ static void small_machine_has_almost_no_bulk_keys(rehearsal *r)
 }
 
 /* A machine cannot tell this from the failure of both others. */
-static void isolated_machine_takes_no_write_and_reads_old_values(rehearsal *r)
+static void isolated_machine_refuses_reads_and_writes(rehearsal *r)
 {
     rehearsal_isolate(r, 1u << FIRST);
     rehearsal_wait(r);
@@ -69,7 +69,7 @@ static void isolated_machine_takes_no_write_and_reads_old_values(rehearsal *r)
     EXPECT(rehearsal_write(r, FIRST, BULK, 0) == 0);
     EXPECT(rehearsal_write(r, FIRST, STRONG, 0) == 0);
     EXPECT(rehearsal_read(r, FIRST, STRONG).refused == KEYS);
-    EXPECT(rehearsal_read(r, FIRST, BULK).old > 0);
+    EXPECT(rehearsal_read(r, FIRST, BULK).refused == KEYS);
 
     /* The small machine has the second copy of the writes that the first one has missed. */
     rehearsal_crash(r, 1u << SECOND);
@@ -83,7 +83,7 @@ int main(void)
     REHEARSE(&two_and_a_small_one, any_one_machine_may_stop);
     REHEARSE(&two_and_a_small_one, any_one_disk_may_be_lost);
     REHEARSE(&two_and_a_small_one, small_machine_has_almost_no_bulk_keys);
-    REHEARSE(&two_and_a_small_one, isolated_machine_takes_no_write_and_reads_old_values);
+    REHEARSE(&two_and_a_small_one, isolated_machine_refuses_reads_and_writes);
     REHEARSE(&two_and_a_small_one, rehearsal_random_faults);
     puts("two machines and a small one survive the loss of any one");
     return 0;
