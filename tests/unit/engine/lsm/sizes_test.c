@@ -94,6 +94,20 @@ Test(lsm_sizes, a_closed_store_has_a_small_log, .fini = teardown)
     engine_check(&t, 0, SETTINGS, VERSIONS);
 }
 
+/* A close flushes a log above 256 KiB in any case, so this one stays below that size. */
+Test(lsm_sizes, a_close_flushes_a_short_log_that_is_far_larger_than_the_data, .fini = teardown)
+{
+    unsigned version = 0;
+
+    begin_in(0);
+    while (engine_stats(&t).log_bytes < 160 << 10)
+        engine_put_all(&t, 0, SETTINGS, ++version);
+    OK(engine_close(&t));
+    cr_assert_lt(kvi_sim_fs_used(t.env.fs), 100 << 10, "the log stays large");
+    engine_open(&t);
+    engine_check(&t, 0, SETTINGS, version);
+}
+
 Test(lsm_sizes, an_idle_store_has_a_small_log_and_an_empty_memtable, .fini = teardown)
 {
     change_settings();
