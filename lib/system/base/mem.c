@@ -3,7 +3,6 @@
  */
 #include "system/base/mem.h"
 
-#include <stdckdint.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -272,9 +271,10 @@ KVI_FLATTEN void *kvi_mem_zalloc(const kvi_mem *mem, size_t count, size_t size)
     void *ptr;
     size_t bytes;
 
-    if (ckd_mul(&bytes, count, size))
+    /* FreeBSD 14 hides ckd_mul() from a program that defines _POSIX_C_SOURCE. */
+    if (size != 0 && count > SIZE_MAX / size)
         return NULL;
-    bytes = kvi_max_size(bytes, 1);
+    bytes = kvi_max_size(count * size, 1);
     ptr = alloc(mem, bytes);
     return ptr ? memset(ptr, 0, bytes) : NULL;
 }
