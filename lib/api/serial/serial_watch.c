@@ -3,7 +3,7 @@
  *
  * A watch reads the copy as it is, and a copy that gets no commits looks like an idle one. So while
  * a store has watches, it makes a *probe* each second: a read through the commit log whose result
- * nobody uses. After a probe has failed, the watches report its error until a later probe succeeds
+ * is discarded. After a failed probe, the watches report its error until a later probe succeeds
  * (ordered_watch.h). All watches share the probe, so its cost does not grow with their number.
  */
 #include "api/ordered/ordered_watch.h"

@@ -205,7 +205,7 @@ typedef struct kvi_commit_follower {
     /* The member to fetch commits from even if it is marked as restored, such as the last
      * proposer. */
     uint64_t source;
-    /* Fetch all data anew, unless the commits of `source` continue this node's history. */
+    /* Fetch all data again, unless the commits of `source` continue this node's history. */
     bool insists;
     bool continues;    /* the last answer contained new data, so ask the same member again */
     bool lags;         /* the last answer was too small to hold all commits that this node lacked */

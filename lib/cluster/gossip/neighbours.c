@@ -101,7 +101,7 @@ kvi_gossip_slot *kvi_gossip_next_neighbour(kvi_gossip *g, kvi_gossip_slot *any)
 
     if (s)
         return s;
-    /* A node outside the ring is nobody's neighbour, so probe it here. Otherwise it would never be
+    /* No member has a neighbour outside the ring, so probe that node. Otherwise it would never be
      * found dead, and so never forgotten. */
     if (any && (!any->in_ring || any->state == KVI_GOSSIP_UNKNOWN))
         return any;

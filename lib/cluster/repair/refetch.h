@@ -14,7 +14,7 @@
  *    many may be in memory.
  * 3. The pages of all replicas are background work (port/background.h). Each is charged to the rate
  *    limit when it is requested, so that no burst of them exceeds the rate.
- * 4. The first failure ends all slices, and the next pass begins anew. So the request for a page
+ * 4. The first failure ends all slices, and the next pass starts over. So the request for a page
  *    has a long timeout if the replica is reachable. A replica with a slow disk pauses between
  *    pages (storage/scan.c), and may have the requests of all slices in its queue. For an
  *    unreachable replica the timeout is short, so that the repair of other tables is not delayed.

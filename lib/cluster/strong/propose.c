@@ -305,7 +305,7 @@ bool kvi_strong_tally(kvi_strong *s, unsigned i, const kvi_wire_register_answer 
     } else if (next == KVI_PAXOS_DONE) { /* a quorum has accepted */
         kvi_strong_remember(s, s->paxos.ballot, &s->object);
     } else if (next != KVI_PAXOS_WAIT) {
-        /* So many voters have refused that no quorum is possible. */
+        /* The voters that have not refused are too few for a quorum. */
         kvi_strong_back_off(s);
     }
     return next == KVI_PAXOS_DONE;

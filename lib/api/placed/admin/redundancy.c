@@ -63,8 +63,8 @@ static int assume_abort(kvi_checkup *c, const kv_plan *plan)
     return KV_OK;
 }
 
-/** Replaces c->ring, which has a running plan, by the ring document that the members who are not
- *  lost would make. */
+/** Replaces c->ring, which has a running plan, by the ring document that the members which are
+ *  not lost would make. */
 static int assume_new_cluster(kvi_checkup *c, const kv_plan *plan)
 {
     uint64_t lost[KVI_RING_STEPS_MAX];

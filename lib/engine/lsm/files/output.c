@@ -123,7 +123,7 @@ int kvi_lsm_output_open(kvi_lsm_output *o, kvi_lsm *l, uint32_t level)
     return open_output(o, l, level, l->compression);
 }
 
-/** Returns whether the disk has so much space that the running compaction may write more than it
+/** Returns whether the disk has enough space to let the running compaction write more than it
  *  reads. The reserved disk space does not cover such growth. */
 static bool may_grow(const kvi_lsm *l)
 {
