@@ -34,7 +34,8 @@ int kvt_original_write(kvt_original *o, kv *db, const kv_op *op)
 /** Notes that all writes are durable. */
 static void note_synced(kvt_original *o)
 {
-    o->log_checked = o->log_synced;
+    if (o->log_synced < o->h.writes)
+        o->log_checked = o->log_synced_before = o->log_synced;
     o->acked = o->synced = o->log_synced = o->h.writes;
 }
 
@@ -145,6 +146,8 @@ static void end(kvt_original *o, kvt_machine *m)
         o->crash = (enum kvi_sim_crash)kvt_original_draw(o, KVI_SIM_CRASHES);
         o->acked = o->synced;
     }
+    if (o->crash != KVI_SIM_KEEP)
+        o->log_checked = o->log_synced_before;
     OK(kvi_sim_fs_crash_copy(m->env.fs, o->crash, o->seed, &o->disk));
     kvt_files_read(&o->files, o->disk, KVT_STORE_PATH);
 }

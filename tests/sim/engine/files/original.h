@@ -30,9 +30,10 @@ typedef struct kvt_original {
     uint64_t first_log;       /* the log that the manifest has named last, or 0 */
     /* States of the history that survive the end of the process, and a power loss. */
     uint64_t acked, synced;
-    /* The state at the last sync of the log; and the one up to which damage must be noticed, which
-     * is that of the sync before, unless the store was closed. */
-    uint64_t log_synced, log_checked;
+    uint64_t log_synced, log_synced_before; /* the states at the last two syncs of the log */
+    /* The state up to which damage must be noticed. That is log_synced if a close has written its
+     * watermark since, and no power loss has dropped that. Otherwise it is log_synced_before. */
+    uint64_t log_checked;
     kvt_logged logged[KVT_ORIGINAL_WRITES_MAX + 1]; /* by write */
     kvi_sim_fs *disk;                               /* has the store at KVT_STORE_PATH */
     kvt_files files;                                /* those of that directory */
