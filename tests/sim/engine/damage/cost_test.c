@@ -75,8 +75,11 @@ static bool check_copy(kvt_stage *g, size_t lost)
     kv_statistics stats = KV_STATISTICS_INIT;
     int r = kv_checkpoint(g->m.db, "copy");
 
-    if (r == KV_EREADONLY && kv_stats(g->m.db, &stats) == KV_OK && stats.old_secret_bytes > 0)
-        return true; /* only a writer can complete the key change */
+    /* A copy has no table with an earlier key. Only a writer can rewrite one, and only if its file
+     * is whole (kv_checkpoint(3)). */
+    if ((r == KV_EREADONLY || (r == KV_ECORRUPT && strstr(kv_error_detail(), "be rewritten"))) &&
+        kv_stats(g->m.db, &stats) == KV_OK && stats.old_secret_bytes > 0)
+        return true;
     if (r == KV_OK && lost > 0)
         return kvt_stage_fail(g, "a checkpoint hides that %zu keys are lost", lost);
     options.flags = r == KV_OK ? 0 : KV_READ_ONLY; /* a writer refuses an incomplete table */
