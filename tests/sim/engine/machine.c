@@ -186,6 +186,16 @@ static bool is_table(const kvi_version *v, uint64_t number)
     return false;
 }
 
+/** The store keeps an unreferenced table beside NAME.damaged, because it may be a lost table that
+ *  was put back. Another program's file of that name cannot be told from a destroyed table. */
+static bool seems_put_back(const inventory *inv, uint64_t number)
+{
+    kvi_file_name kept;
+
+    kvi_file_name_kept(kept, number);
+    return inv->plan->is_foreign && inv->plan->is_foreign(inv->plan->foreign_user, kept);
+}
+
 static void take_stock(void *user, const char *name)
 {
     inventory *inv = user;
@@ -210,6 +220,7 @@ static void take_stock(void *user, const char *name)
     case KVI_FILE_NAME_IS_TABLE:
         known = is_table(inv->version, number);
         inv->tables += known;
+        known = known || seems_put_back(inv, number);
         break;
     case KVI_FILE_NAME_OTHER:
         known = kvi_lsm_ballast_has_name(name);
