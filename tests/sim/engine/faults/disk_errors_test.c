@@ -36,11 +36,16 @@ typedef struct trial {
     bool failed; /* the call was reached */
 } trial;
 
-/** Copies the disk as it is now. The copies are checked when nothing is open. */
+/** Copies the disk as it is now. */
 static void cut(kvt_stage *g, kvt_power *p)
 {
     kvt_power_cut(p, g->m.env.fs, kvi_sim_fs_get_counts(g->m.env.fs)->mutations,
                   g->m.env.clock.now_ns, g->synced, g->synced, g->sample->h.writes);
+}
+
+static bool judge(kvt_stage *g, kvt_power *p)
+{
+    return kvt_power_judge(p) || kvt_stage_fail(g, "%s", p->why);
 }
 
 static bool is_answer(const trial *t, int r)
@@ -88,7 +93,7 @@ static int put_more(kvt_stage *g, size_t value_len)
 
 /** Writes once more. Either the write is durable, together with exactly the writes that were
  *  readable before it; or it is refused, like all later ones. A full disk is never final. */
-static bool write_on(kvt_stage *g, const trial *t)
+static bool write_on(kvt_stage *g, const trial *t, kvt_power *p)
 {
     enum { VALUE_LEN = 40 };
     kvt_history *h = &g->sample->h;
@@ -103,6 +108,7 @@ static bool write_on(kvt_stage *g, const trial *t)
         g->acked = g->synced = g->shown;
     if (synced == KV_OK && r == KV_OK) {
         kvt_history_cut(h, g->shown);
+        kvt_power_forget(p);
         kvt_history_begin(h, 1);
         kvt_history_put(h, 0, 40, VALUE_LEN, 0);
         g->acked = g->synced = h->writes;
@@ -147,14 +153,17 @@ static bool run_stage(kvt_stage *g, trial *t, kvt_power *p)
         return false;
     kvt_stage_release(g);
     cut(g, p);
-    if (g->m.db && g->other && !(kvt_stage_check(g) && write_on(g, t)))
+    /* These copies may have an uncertain write, which write_on() takes out of the history. */
+    if (!judge(g, p))
+        return false;
+    if (g->m.db && g->other && !(kvt_stage_check(g) && write_on(g, t, p)))
         return false;
     cut(g, p);
     if (t->failed && t->faults.evict)
         g->acked = g->synced; /* pages that were only in memory may be lost */
     if (!open_again(g, p))
         return false;
-    return kvt_power_judge(p) || kvt_stage_fail(g, "%s", p->why);
+    return judge(g, p);
 }
 
 static void run(kvt_sample *sample, trial *t, uint64_t round)
