@@ -4,9 +4,9 @@
  * After a clean close nothing is written or synced. Otherwise the order on disk is: sync the files
  * that other programs have changed -> rewrite and sync log segments, adding a session mark to those
  * whose end may be torn -> do the same with the manifest, or write a new one that includes the
- * tables written by the replay -> empty the logs after a gap -> delete orphans. A crash between any
- * two steps leaves a directory from which the same state is recovered. A read-only session does
- * none of this: the replayed writes stay in memory.
+ * tables written by the replay -> empty the unused logs -> delete orphans. A crash between any two
+ * steps leaves a directory from which the same state is recovered. A read-only session does none of
+ * this: the replayed writes stay in memory.
  *
  * An upgrade to table format 2 is a new manifest, so it is atomic. Tables get that format only once
  * the manifest is in force. After a crash before that, earlier releases can read all files.
@@ -96,19 +96,24 @@ static int empty_log(const kvi_lsm *l, const kvi_dir_entry *f)
     return r;
 }
 
-/** Empties the logs after the last used one on disk, before new records reuse their sequence
- *  numbers. These are the logs after a gap, and those that look empty, perhaps only in the page
- *  cache. Deleting these logs is not enough: if the directory is not synced afterwards, a later
- *  session no longer sees the logs, and cannot tell that their deletion still needs a sync. */
+/** Empties the logs that the store does not keep, before new records reuse their sequence numbers.
+ *  These are the logs after a gap, and those that look empty, perhaps only in the page cache.
+ *  Deleting these logs is not enough: if the directory is not synced afterwards, a later session no
+ *  longer sees the logs, and cannot tell that their deletion still needs a sync. */
 static int empty_unused_logs(const kvi_lsm *l, const kvi_lsm_replay *replay)
 {
+    kvi_list *kept = replay->segments.next; /* ordered by number, like the files */
     int r = KV_OK;
 
     for (size_t i = 0; r == KV_OK && i < replay->files->count; i++) {
         const kvi_dir_entry *f = &replay->files->files[i];
 
-        if (f->kind == KVI_FILE_NAME_IS_LOG && f->number >= replay->min_log &&
-            f->number > replay->last_used)
+        if (f->kind != KVI_FILE_NAME_IS_LOG || f->number < replay->min_log)
+            continue;
+        if (kept != &replay->segments &&
+            KVI_CONTAINER_OF(kept, kvi_lsm_segment, link)->journal.file_no == f->number)
+            kept = kept->next;
+        else
             r = empty_log(l, f);
     }
     return r;
