@@ -3,6 +3,10 @@
  * consequences. First, its replica may lack writes (replica/answers/behind.h). Second, the node
  * must not judge the others as silent just because it has not heard them meanwhile (jobs/peer.h).
  *
+ * Origins replace a silent primary sooner than gossip suspects it. A node can tell such a short
+ * suspension from an idle time only by a timer that is late. So a node that can be replaced wakes
+ * up at least twice in KVI_DISK_STALLED_NS.
+ *
  * Runs on the owner thread.
  */
 #include "cluster/node/impl.h"
@@ -11,6 +15,39 @@
 /* Through gossip, a member hears from some other member in each period. A node that has heard from
  * no member for this long was suspended, or is cut off. */
 #define ISOLATED_NS (5 * KVI_GOSSIP_PERIOD_NS / 2)
+#define AWAKE_NS    (KVI_DISK_STALLED_NS / 2)
+
+static bool can_be_replaced(const kvi_cluster *c)
+{
+    uint32_t count = 0;
+    const kvi_ring_space *spaces = c->ring && !c->outside ? kvi_ring_spaces(c->ring, &count) : NULL;
+
+    for (uint32_t i = 0; i < count; i++)
+        if (kvi_behind_has_fallbacks(c, spaces[i].id))
+            return true;
+    return false;
+}
+
+static uint64_t awake_due_ns(const void *module)
+{
+    return ((const kvi_node *)module)->awake_ns;
+}
+
+static void stay_awake(void *module)
+{
+    kvi_node *n = module;
+
+    n->awake_ns = can_be_replaced(&n->cluster) ? n->cluster.now_ns + AWAKE_NS : UINT64_MAX;
+}
+
+const kvi_timer kvi_node_awake_timer = {.due_ns = awake_due_ns, .run = stay_awake, .follows = true};
+
+void kvi_node_check_suspension(kvi_node *n)
+{
+    if (KVI_UNLIKELY(n->cluster.now_ns > n->awake_ns) &&
+        n->cluster.now_ns - n->awake_ns >= AWAKE_NS)
+        kvi_replica_note_absence(&n->cluster);
+}
 
 static void note_return(kvi_node *n)
 {

@@ -51,6 +51,8 @@ void kvi_node_timers_init(kvi_node *n)
     kvi_timers_add(t, &kvi_sweep_timer, &n->replication->gc.sweep);
     kvi_timers_add(t, &kvi_reclaim_timer, &n->reclaim);
     kvi_timers_add(t, &kvi_remote_timer, &n->remote);
+    n->awake_ns = UINT64_MAX;
+    kvi_timers_add(t, &kvi_node_awake_timer, n);
 }
 
 uint64_t kvi_node_timers_next(kvi_node *n)

@@ -5,9 +5,9 @@
  *
  * 1. Origins use fallback replicas for a primary that refuses writes, is unreachable, or stays
  *    silent for longer than KVI_DISK_STALLED_NS. The replica records each event that can lead to
- *    such writes as an *absence*. These events are a start, a refused write, a stalled disk, being
- *    suspected by gossip, a time without messages, and the return from the minority side of a
- *    network partition (node/absence.c).
+ *    such writes as an *absence*. These events are a start, a refused write, a stalled disk, a
+ *    suspension of the process, being suspected by gossip, a time without messages, and the return
+ *    from the minority side of a network partition (node/absence.c).
  * 2. After an absence the replica is behind until the hints have had time to arrive. A backlog of
  *    hints counts as another absence.
  * 3. A replica whose disk is full or has failed is always behind, because it cannot take hints.
@@ -29,7 +29,7 @@ static inline bool kvi_behind_has_fallbacks(const kvi_cluster *c, uint32_t space
     const kvi_ring_space *space = c->ring ? kvi_ring_space_of(c->ring, space_id) : NULL;
     uint32_t members = 0;
 
-    if (!space || space->policy.mode == KV_STRONG)
+    if (!space || space->policy.mode != KV_AP)
         return false;
     (void)kvi_ring_members(c->ring, &members);
     return members > space->policy.n;

@@ -336,6 +336,23 @@ ROW(back_two, 5, false)
     row_heal(w, "new");
 }
 
+/* One replica refuses a write, and another is suspended for less time than gossip needs to notice.
+ * That one still knows that it may lack the write, so the two do not answer alone. */
+ROW(back_from_a_short_pause, 5, false)
+{
+    kv_sim_disk_errors(w->cluster.sim, w->machines[1], 1000000);
+    swarm_cluster_pause(&w->cluster, w->machines[2], true);
+    row_cut(w, LEFT, LAST);
+    row_put(w, 0, &QUORUM, "new", KV_OK);
+    row_part(w, LEFT);
+    swarm_cluster_pause(&w->cluster, w->machines[2], false);
+    row_get(w, 2, &QUORUM, NULL);
+    swarm_cluster_kill(&w->cluster, w->machines[1], false);
+    kv_sim_disk_errors(w->cluster.sim, w->machines[1], 0);
+    cr_assert(swarm_cluster_open(&w->cluster, w->machines[1]), "%s", w->cluster.why);
+    row_heal(w, "new");
+}
+
 /* --- last write wins: writes on both sides of a network partition ----------------------------- */
 
 ROW(last_write_wins, 5, true)
