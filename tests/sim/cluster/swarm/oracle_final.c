@@ -43,7 +43,10 @@ static void check_acknowledged(swarm_oracle *o, const swarm_op *op, const kvi_ob
                       op->id, name, op->primaries, op->fallbacks);
         return;
     }
-    if (object->lww)
+    /* With last write wins, the stamps decide, and not the order of the calls. So a put whose stamp
+     * is unknown may have lost to any version, also to a tombstone that was collected since. */
+    if (object->lww ||
+        (o->cluster->plan->lww && !op->dot_known && o->collected[op->key].dead.count > 0))
         return;
     if (op->call == KV_REQUEST_PUT && !forgotten) {
         /* The next write may have replaced it before any client saw it. */
