@@ -340,6 +340,18 @@ Test(SUITE, the_snapshots_of_all_clients_fit_the_budget_of_the_member)
     hold_snapshots(SMALL_MEMORY, SMALL_MEMORY / KVI_API_SNAPSHOT_SHARE, "kv_options.memory");
 }
 
+/** A client uses the member that answers it first, which need not be its seed. */
+static void open_client_of(unsigned machine, unsigned member)
+{
+    for (unsigned tries = 0; tries < 100; tries++) {
+        MUST(w, put_text(open_client(machine), "a", "1", NULL));
+        if (member_of(w->db[machine]) == member)
+            return;
+        kvt_operated_close(w, machine);
+    }
+    REQUIRE(w, false, "no client uses member %u", member);
+}
+
 /* An idle channel may exceed the limit by one call. */
 SEEDED_TEST(the_calls_of_many_clients_wait_within_the_budget_of_the_member)
 {
@@ -353,7 +365,7 @@ SEEDED_TEST(the_calls_of_many_clients_wait_within_the_budget_of_the_member)
     form(seed, SMALL_MEMORY);
     w->options.seed_count = 1;
     for (unsigned i = 0; i < CLIENTS; i++)
-        MUST(w, put_text(open_client(CLIENT + i), "a", "1", NULL));
+        open_client_of(CLIENT + i, 0);
     for (unsigned i = 0; i < PUTS * CLIENTS; i++)
         MUST(w, kv_submit(w->db[CLIENT + i % CLIENTS], &q, note_outcome, &outcomes[i], NULL));
     for (unsigned i = 0; i < PUTS * CLIENTS; i++) {
