@@ -5,17 +5,20 @@
  *
  * Origins replace a silent primary sooner than gossip suspects it. A node can tell such a short
  * suspension from an idle time only by a timer that is late. So a node that can be replaced wakes
- * up at least twice in KVI_DISK_STALLED_NS.
+ * up at least every AWAKE_NS.
  *
  * Runs on the owner thread.
  */
+#include "cluster/jobs/peer.h"
 #include "cluster/node/impl.h"
 #include "cluster/replica/answers/behind.h"
 
 /* Through gossip, a member hears from some other member in each period. A node that has heard from
  * no member for this long was suspended, or is cut off. */
 #define ISOLATED_NS (5 * KVI_GOSSIP_PERIOD_NS / 2)
-#define AWAKE_NS    (KVI_DISK_STALLED_NS / 2)
+/* Fallback replicas count after a silence of KVI_DISK_STALLED_NS and then KVI_PEER_LAST_NS. Such a
+ * suspension makes the timer late by KVI_DISK_STALLED_NS, even if it begins at a wake-up. */
+#define AWAKE_NS    KVI_PEER_LAST_NS
 
 static bool can_be_replaced(const kvi_cluster *c)
 {
@@ -45,7 +48,7 @@ const kvi_timer kvi_node_awake_timer = {.due_ns = awake_due_ns, .run = stay_awak
 void kvi_node_check_suspension(kvi_node *n)
 {
     if (KVI_UNLIKELY(n->cluster.now_ns > n->awake_ns) &&
-        n->cluster.now_ns - n->awake_ns >= AWAKE_NS)
+        n->cluster.now_ns - n->awake_ns >= KVI_DISK_STALLED_NS)
         kvi_replica_note_absence(&n->cluster);
 }
 
