@@ -22,7 +22,8 @@
 #ifdef KVI_CHECK_LOCKS
 #define KVI_ASSUME(expr) KVI_ASSERT(expr)
 #else
-#define KVI_ASSUME(expr) ((expr) ? (void)0 : unreachable())
+/* musl's <stddef.h> replaces that of the compiler, and may lack unreachable(). */
+#define KVI_ASSUME(expr) ((expr) ? (void)0 : __builtin_unreachable())
 #endif
 
 #endif
