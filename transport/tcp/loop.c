@@ -15,7 +15,8 @@
 
 #define NS_PER_S UINT64_C(1000000000)
 #define FOREVER  (NS_PER_S * 86400 * 365)
-#define LONG_NS  KVI_TCP_MS(100) /* a wait of this length may take up to 1 % more */
+/* A wait of this length is rounded up to milliseconds, which saves two further polls. */
+#define LONG_NS  KVI_TCP_MS(50)
 
 int kvi_tcp_loop_open(kv_tcp *t)
 {
