@@ -16,9 +16,11 @@
 /* Through gossip, a member hears from some other member in each period. A node that has heard from
  * no member for this long was suspended, or is cut off. */
 #define ISOLATED_NS (5 * KVI_GOSSIP_PERIOD_NS / 2)
+/* A shorter sleep would exceed the wakeups at rest of kv_production(7). */
+#define AWAKE_NS    (150 * KVI_MS_NS)
 /* Fallback replicas count after a silence of KVI_DISK_STALLED_NS and then KVI_PEER_LAST_NS. Such a
- * suspension makes the timer late by KVI_DISK_STALLED_NS, even if it begins at a wake-up. */
-#define AWAKE_NS    KVI_PEER_LAST_NS
+ * suspension makes the timer this late, even if it begins just after a wakeup. */
+#define LATE_NS     (KVI_DISK_STALLED_NS + KVI_PEER_LAST_NS - AWAKE_NS)
 
 static bool can_be_replaced(const kvi_cluster *c)
 {
@@ -47,8 +49,7 @@ const kvi_timer kvi_node_awake_timer = {.due_ns = awake_due_ns, .run = stay_awak
 
 void kvi_node_check_suspension(kvi_node *n)
 {
-    if (KVI_UNLIKELY(n->cluster.now_ns > n->awake_ns) &&
-        n->cluster.now_ns - n->awake_ns >= KVI_DISK_STALLED_NS)
+    if (KVI_UNLIKELY(n->cluster.now_ns > n->awake_ns) && n->cluster.now_ns - n->awake_ns >= LATE_NS)
         kvi_replica_note_absence(&n->cluster);
 }
 
