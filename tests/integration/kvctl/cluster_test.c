@@ -131,7 +131,9 @@ TEST(loss_of_keys_is_shown_before_and_after, TAGS(clock))
     EXITS(0, "fewer replicas", K "k remove -n $A2 $A3 | grep '(default)  *1 of 3  *1  *0.0%%'");
     EXITS(0, "fewer replicas", K "k weight -n --json $A3 0 | grep '\"replicas_left\":2'");
     lose_disk(3);
-    await_dead(3);
+    /* Each node reaches its own verdict, and the commands below may hear that of either. */
+    PRINTS("", AWAIT "for a in $A1 $A2; do await 'kvctl status -s $a --key-file cluster.key |"
+                     " grep \"$A3  *dead\"'; done");
     EXITS(0, "is dead, so the cluster refuses", K "k remove --dry-run $A3");
     EXITS(1, "of keyspace one\\x1b are left with no replica", K "k lose $A3 >plan");
     PRINTS("2\n", "grep -c '2 of 3  *2  *0.0%%\\|0 of 1  *0  *33.[34]%%' plan");
