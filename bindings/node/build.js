@@ -187,7 +187,13 @@ async function build(work) {
  */
 function copyLibkv(top) {
     const sources = [...sourcesOf(top, "kv"), ...sourcesOf(top, "small")];
-    const folders = new Set(["include", ...sources.map((source) => path.dirname(source))]);
+    const folders = new Set(["include"]);
+    for (const source of sources) {
+        // A folder may have only headers, and the sources in its subfolders.
+        for (let folder = path.dirname(source); folder !== "."; folder = path.dirname(folder)) {
+            folders.add(folder);
+        }
+    }
     const files = [...folders].flatMap((folder) => fs.readdirSync(path.join(top, folder))
         .filter((name) => /\.[ch]$/.test(name)).map((name) => path.join(folder, name)));
     for (const file of [...files, "build-aux/sources"]) {

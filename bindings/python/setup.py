@@ -306,7 +306,8 @@ class SourcesWithLibkv(sdist):
         # The licence is a symbolic link in the repository, and must be a file in the sdist.
         super().make_release_tree(base_dir, [name for name in files if name != "LICENSE"])
         shutil.copy(HERE / "LICENSE", base_dir)
-        folders = {"include", *(os.path.dirname(source) for source in sources_of(top))}
+        # A folder may have only headers, and the sources in its subfolders.
+        folders = {Path("include"), *(up for s in sources_of(top) for up in Path(s).parents[:-1])}
         parts = [path for folder in folders for path in (top / folder).glob("*.[ch]")]
         for path in [*parts, top / "lib/kv.map", top / "build-aux/sources"]:
             copy = Path(base_dir, IN_SDIST, path.relative_to(top))
