@@ -35,6 +35,7 @@ class AioTest(Case, unittest.IsolatedAsyncioTestCase):
     async def test_a_task_that_only_reads_lets_others_run(self) -> None:
         await self.store.put(b"small", b"v")
         await self.store.put(b"large", b"v" * 400_000)
+        self.store.blocking.flush()  # a flush that ends later would make a read wait for its table
         for read in self.store.get, self.store.read, lambda key: self.store.get_many([key]):
             for key, most in (b"missing", 1001), (b"small", 1001), (b"large", 22):
                 for _ in range(2):
