@@ -105,9 +105,9 @@ static int woken_step(kvi_tcheck *c, uint64_t timeout_ns, uint64_t *took_ns)
     int err;
 
     kvi_os_notifier_open(&w.done);
+    begin = kvi_tcheck_now(); /* before the thread's delay begins, so its wake is never early */
     err = kvi_os_thread_start(&thread, "kv-test", wake_later, &w);
     if (!err) {
-        begin = kvi_tcheck_now();
         do {
             (void)kvi_tcheck_step(c, 0, timeout_ns);
             *took_ns = kvi_tcheck_now() - begin;
