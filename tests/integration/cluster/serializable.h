@@ -13,6 +13,7 @@
 
 #include "support/check.h"
 #include "support/ports.h"
+#include "support/tags.h"
 #include "support/tmpdir.h"
 
 #define NODES      3
@@ -86,7 +87,7 @@ static inline void end(void)
     kvt_rmtree(dir);
 }
 
-#define FIXTURE .init = begin, .fini = end, .timeout = 120
+#define FIXTURE TAGS(clock), .init = begin, .fini = end, .timeout = 120
 
 static inline int put(kv *db, const char *key, const char *value, const kv_op *op)
 {
