@@ -30,9 +30,14 @@ static void directory_has_keys(unsigned i)
     PRINTS(VALUES, "for key in " KEYS "; do kvctl get -d n%u $key || exit; done", i);
 }
 
-static void await_dead(unsigned i)
+/** Each node reaches its own verdict, and kvctl takes that of the seed that answers first. So this
+ *  waits for all `survivors`, which are words of shell. */
+static void await_dead(unsigned i, const char *survivors)
 {
-    PRINTS("", K AWAIT "await 'k status | grep \"$A%u  *dead\"'", i);
+    PRINTS("",
+           AWAIT "for a in %s; do await 'kvctl status -s $a --key-file cluster.key |"
+                 " grep \"$A%u  *dead\"'; done",
+           survivors, i);
 }
 
 static void lose_disk(unsigned i)
@@ -75,7 +80,7 @@ TEST(dead_node_is_replaced_by_one_at_another_address, TAGS(clock))
     kvt_nodes_serve(3);
     put_keys();
     lose_disk(3);
-    await_dead(3);
+    await_dead(3, "$A1 $A2");
     PRINTS("1\n", K "k explain --json a | grep -c '\"has\":\"unknown\"'");
     PRINTS("1a", K "k put --write-quorum most a 1a && k get --read-quorum 2 a");
     EXITS(4, "cannot get", K "k get --read-quorum all a");
@@ -117,7 +122,7 @@ TEST(only_primaries_are_used_on_request, TAGS(clock))
                  "i=$((i + 1)); done;"
                  "echo $i >key");
     lose_disk(2);
-    await_dead(2);
+    await_dead(2, "$A1");
     EXITS(4, "cannot put", K "k put --primaries-only $(cat key) v");
     PRINTS("v", K "k put $(cat key) v && k get $(cat key)");
     EXITS(4, "cannot get", K "k get --primaries-only $(cat key)");
@@ -131,9 +136,7 @@ TEST(loss_of_keys_is_shown_before_and_after, TAGS(clock))
     EXITS(0, "fewer replicas", K "k remove -n $A2 $A3 | grep '(default)  *1 of 3  *1  *0.0%%'");
     EXITS(0, "fewer replicas", K "k weight -n --json $A3 0 | grep '\"replicas_left\":2'");
     lose_disk(3);
-    /* Each node reaches its own verdict, and the commands below may hear that of either. */
-    PRINTS("", AWAIT "for a in $A1 $A2; do await 'kvctl status -s $a --key-file cluster.key |"
-                     " grep \"$A3  *dead\"'; done");
+    await_dead(3, "$A1 $A2");
     EXITS(0, "is dead, so the cluster refuses", K "k remove --dry-run $A3");
     EXITS(1, "of keyspace one\\x1b are left with no replica", K "k lose $A3 >plan");
     PRINTS("2\n", "grep -c '2 of 3  *2  *0.0%%\\|0 of 1  *0  *33.[34]%%' plan");
@@ -211,8 +214,8 @@ TEST(last_node_goes_on_after_the_majority_is_lost, TAGS(slow, clock))
            K AWAIT "for key in " KEYS "; do await 'k explain $key | grep \"$A1 .* value \"'; done");
     lose_disk(2);
     lose_disk(3);
-    await_dead(2);
-    await_dead(3);
+    await_dead(2, "$A1");
+    await_dead(3, "$A1");
     EXITS(1, "", K "k status >status");
     PRINTS("2\n", "grep '^Problem: \\|^Not healthy: ' status | grep $A2 | grep -c $A3");
     PRINTS("2\n", "grep -c '^\\(  Next: .*--for cluster\\|Not healthy\\).*restore --help' status");
@@ -237,7 +240,7 @@ TEST(wait_for_health_follows_the_survivor_to_its_new_cluster, TAGS(slow, clock))
     lose_disk(2);
     lose_disk(3);
     PRINTS("", K "(k status --wait 40s; echo $? >code) >status 2>&1 &");
-    await_dead(2);
+    await_dead(2, "$A1");
     cr_assert_eq(kvt_node_stop(1, SIGTERM), 0);
     kvt_node_start(1, "--lost $A2 --lost $A3");
     PRINTS("", AWAIT "await 'grep goes-on-without-majority n1.log'");
