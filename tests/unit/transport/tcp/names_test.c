@@ -155,6 +155,10 @@ Test(transport_tcp_names, another_number_is_tried_after_a_reroute, TAGS(clock), 
     a->t.reroute(a->t.self, "nobody.test:7", 1);
     cr_assert(insist(a, name, "4", b), "it was looked up again");
     kvt_hold_pauses(a);
+    /* The next pause only doubles the last one, so it may be over before a test can see it. */
+    a->t.reroute(a->t.self, name, 1);
+    kvi_tcp_peer_end_backoff(a->tcp, name);
+    cr_assert(insist(a, name, "5", b));
     for (unsigned i = 0; i < 5; i++) { /* the name service still has the old address */
         a->t.reroute(a->t.self, name, 1);
         cr_assert_eq(kvt_post(a, name, "x"), KV_EUNAVAILABLE, "not at once");
