@@ -215,6 +215,9 @@ Test(convergence, requested_repair_converges_at_once)
         begin(&w, seed);
         kv_sim_run(w.cluster.sim, REPAIR_ROUNDS_NS);
         differ(&w, 20); /* too short for any node to be declared dead */
+        /* In so short an outage, all writes that need the machine may have timed out. */
+        for (unsigned i = 0; i < OUTAGES && replicas_count_differences(&w.cluster) == 0; i++)
+            differ(&w, OPS);
         before = replicas_count_differences(&w.cluster);
         for (unsigned i = 0; i < w.plan.machines; i++) {
             int err = repair(&w, i, &report);
