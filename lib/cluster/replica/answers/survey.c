@@ -362,8 +362,12 @@ static int check_cells(kvi_survey *s)
 static void survey_synced(kvi_store_sync *sync)
 {
     kvi_survey *s = KVI_CONTAINER_OF(sync, kvi_survey, sync);
+    const kvi_ring_space *space = kvi_ring_space_of(s->replica->cluster->ring, s->ask.space);
 
-    complete(s, sync->err);
+    /* As in a standalone store, iterators go on after a failed sync. Otherwise one write would make
+     * all keys of this replica unreadable. But a strong register counts only if it is durable. */
+    if (!space || space->policy.mode != KV_AP)
+        complete(s, sync->err);
     s->done(s);
 }
 

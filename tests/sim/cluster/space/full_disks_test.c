@@ -397,7 +397,7 @@ static void return_full(fixture *w, uint64_t seed)
 
 Test(node_full_disks, reads_find_the_writes_that_primaries_cannot_store)
 {
-    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(10, 4);
+    uint64_t first = kvt_env_u64("SEED", 1), seeds = kvt_seeds(2, 24);
     static fixture w;
 
     for (uint64_t seed = first; seed < first + seeds; seed++)
