@@ -75,10 +75,11 @@ static int settle_segments(const kvi_lsm *l, kvi_lsm_replay *replay)
     return KV_OK;
 }
 
-/* Overwrites the first record of a log, so that the log is empty. Syncs the whole file, because the
- * file may be an unsynced copy. A power loss could leave such a copy without its header, and it
- * would then look like a destroyed log. */
-static int empty_log(const kvi_lsm *l, const kvi_dir_entry *f)
+/* Makes sure that a log is empty on disk. Syncs the whole file, because the file may be an unsynced
+ * copy. A power loss could leave such a copy without its header, and it would then look like a
+ * destroyed log. A log up to `last_used` is not overwritten: it has no record, but it may begin
+ * with a session mark that its watermark covers, and the loss of that mark would be corruption. */
+static int empty_log(const kvi_lsm *l, const kvi_dir_entry *f, uint64_t last_used)
 {
     static const uint8_t no_record[KVI_JOURNAL_RECORD_HEADER];
     kvi_os_file *file;
@@ -89,7 +90,8 @@ static int empty_log(const kvi_lsm *l, const kvi_dir_entry *f)
     r = l->dir->ops->open(l->dir, name, KVI_OS_WRITE, &file);
     if (r < 0)
         return r;
-    r = file->ops->write(file, KVI_JOURNAL_HEADER_LEN, no_record, sizeof no_record);
+    if (f->number > last_used)
+        r = file->ops->write(file, KVI_JOURNAL_HEADER_LEN, no_record, sizeof no_record);
     if (r == KV_OK)
         r = file->ops->sync(file);
     (void)file->ops->close(file); /* already synced, so an error loses nothing */
@@ -114,7 +116,7 @@ static int empty_unused_logs(const kvi_lsm *l, const kvi_lsm_replay *replay)
             KVI_CONTAINER_OF(kept, kvi_lsm_segment, link)->journal.file_no == f->number)
             kept = kept->next;
         else
-            r = empty_log(l, f);
+            r = empty_log(l, f, replay->last_used);
     }
     return r;
 }
