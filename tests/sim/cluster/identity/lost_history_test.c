@@ -10,6 +10,7 @@
  */
 #include "api/store.h"
 #include "cluster/node/impl.h"
+#include "cluster/replica/answers/behind.h"
 #include "sim/cluster/copied_dirs.h"
 #include "sim/cluster/simulation.h"
 #include "support/rng.h"
@@ -235,7 +236,8 @@ static void end_fork(const history *h)
         cr_assert(health.problems & KV_HEALTH_FORK, "seed %llu: %s", h->seed, health.why);
         stop(i);
     }
-    kv_sim_run(sim, 15 * SECOND);
+    /* Until then a restarted primary refuses a get whose other primaries are all stopped. */
+    kv_sim_run(sim, KVI_BEHIND_NS);
 }
 
 static void run(uint64_t seed, bool with_client)
