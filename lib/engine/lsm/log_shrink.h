@@ -28,12 +28,15 @@
 
 /** The state for shrinking an idle log. `write_lock` protects all fields but the last. */
 typedef struct kvi_lsm_log_rest_state {
-    bool due;          /* a segment was made for writers since the store was last idle */
+    /* Since the store was last idle, a segment was made for writers, or the tables have become too
+     * small for the log. */
+    bool due;
     bool resting;      /* the store has become idle, and no log segment was created since */
     uint64_t contents; /* bytes in tables and memtables when the store last became idle */
     bool closing;      /* the log may shrink although the tasks have stopped */
     /* The clean task has to delete spare and oversized log segments (kvi_lsm_log_yield()). */
     bool pressed;
+    uint64_t table_bytes; /* the size of all tables at the last call of kvi_lsm_log_rest() */
     /* The value of stats.flushes when kvi_lsm_log_rest() last acted. Only the compaction task uses
      * it. */
     uint64_t flushes;

@@ -183,6 +183,22 @@ void kvi_lsm_log_has_grown(kvi_lsm *l)
     kvi_lsm_garbage_wake(l); /* sets the timer that calls kvi_lsm_log_rest() */
 }
 
+static bool is_too_large(const kvi_lsm *l, uint64_t contents)
+{
+    return log_bytes(l) > kvi_max_u64(LOG_FACTOR * contents, LOG_LEAST);
+}
+
+/** Has the log checked again if compactions have removed so much data that it may be too large.
+ *  Requires `write_lock`. */
+static void note_tables(kvi_lsm *l)
+{
+    kvi_lsm_log_rest_state *rest = &l->log_rest;
+    uint64_t bytes = kvi_version_bytes(atomic_load(&l->view)->version);
+
+    rest->due |= l->room.followed && bytes < rest->table_bytes && is_too_large(l, bytes);
+    rest->table_bytes = bytes;
+}
+
 /** Notes that the store has become idle. Returns whether its log is too large for its data, and
  *  should shrink. Returns false on a full disk, where the waiting puts shrink the log instead.
  *  Requires `write_lock`. */
@@ -198,7 +214,7 @@ static bool begin_rest(kvi_lsm *l)
         return false;
     if (s && !s->full && s->used <= s->file_bytes / 2 && log_bytes(l) > LOG_LEAST)
         postpone_next(l, s);
-    return log_bytes(l) > kvi_max_u64(LOG_FACTOR * rest->contents, LOG_LEAST);
+    return is_too_large(l, rest->contents);
 }
 
 /** Notes that an open store has become idle, and starts a flush if its log is too large. Returns
@@ -223,6 +239,7 @@ uint64_t kvi_lsm_log_rest(kvi_lsm *l, uint64_t idle_ns)
     bool due, shrinks, spare, preparing;
 
     kvi_os_mutex_lock(&l->write_lock);
+    note_tables(l);
     due = l->log_rest.due;
     shrinks = flushes > l->log_rest.flushes && can_shrink(l, flushed_seq);
     spare = l->spare_count > 0;
