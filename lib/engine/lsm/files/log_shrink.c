@@ -188,8 +188,8 @@ static bool is_too_large(const kvi_lsm *l, uint64_t contents)
     return log_bytes(l) > kvi_max_u64(LOG_FACTOR * contents, LOG_LEAST);
 }
 
-/** Has the log checked again if compactions have removed so much data that it may be too large.
- *  Requires `write_lock`. */
+/** Sets `due` if compactions have made the tables so small that the log may be too large for them.
+ *  kvi_lsm_log_rest() then shrinks the log when the store is idle. Requires `write_lock`. */
 static void note_tables(kvi_lsm *l)
 {
     kvi_lsm_log_rest_state *rest = &l->log_rest;
