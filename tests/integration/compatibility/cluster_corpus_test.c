@@ -3,13 +3,15 @@
  * tests/corpus/<format>/cluster* (corpus_cluster.c). They start together, and each returns every
  * key as listed. Deleted keys stay deleted, and hints reach the node they were kept for.
  *
- * The cluster runs in the simulator, with its clocks at the time of the corpus.
+ * The cluster runs in the simulator, with its clocks at the time of the corpus. A build without
+ * encryption leaves out the encrypted clusters.
  */
 #include <criterion/criterion.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
+#include "engine/crypt/cipher.h"
 #include "integration/compatibility/corpus.h"
 #include "sim/sim_cluster.h"
 #include "support/check.h"
@@ -21,6 +23,7 @@
 typedef struct cluster {
     kv_sim *sim;
     kv *db[NODES];
+    kv_slice store_key;
     bool is_serializable; /* it has a commit log instead of hints and replicas of keys */
 } cluster;
 
@@ -63,6 +66,7 @@ static void open_nodes(cluster *c, const char *dir, const char *list)
     o.machines = NODES;
     OK(kv_sim_new(&o, &c->sim));
     options.flags = KV_MUST_EXIST;
+    options.store_key = c->store_key;
     options.listen = "simulated";
     options.seeds = seeds;
     options.seed_count = 1;
@@ -174,13 +178,15 @@ static void try_kind(void *clusters, const char *format, const char *kind)
     char dir[CORPUS_PATH_MAX], list[CORPUS_PATH_MAX];
     cluster c = {0};
 
-    if (!corpus_is_cluster(kind))
+    if (strstr(kind, "encrypted"))
+        c.store_key = CORPUS_KEY;
+    if (!corpus_is_cluster(kind) || (c.store_key.data && kvi_cipher_check()))
         return;
     ++*(unsigned *)clusters;
     corpus_join(dir, format, kind);
     corpus_join(list, dir, "entries");
     open_nodes(&c, dir, list);
-    c.is_serializable = strcmp(kind, "cluster-serializable") == 0;
+    c.is_serializable = strstr(kind, "serializable") != NULL;
     if (!c.is_serializable)
         check_hints(&c);
     check_keys(&c, list);

@@ -17,14 +17,11 @@
  *   2-a0b5217  release 0.4.0: encrypted stores (crypt/crypt_format.h)
  *   1-8ae4e9c  release 0.5.0: table format 2; the positions of background scans (repair/scrub.h)
  *   2-8ae4e9c  release 0.5.0: encrypted stores
- *   1-03485f7  0.6.0 as of commit 03485f7: logs have end markers, and logs and manifests have links
- *              (journal/journal_format.h)
- *   2-03485f7  the same, encrypted
- *   1-7467aba  0.6.0 as of commit 7467aba: manifests record the store's time (manifest/time_note.h)
- *   2-7467aba  the same, encrypted
- *   1-55e3abf  0.6.0 as of commit 55e3abf: ring format 7 and the commit log of a serializable
- *              cluster (commits/commit_format.h)
- *   2-55e3abf  the encrypted stores of that commit
+ *   1-6e07e6b  release 0.6.0: logs have end markers, and logs and manifests have links
+ *              (journal/journal_format.h); manifests record the store's time
+ *              (manifest/time_note.h); ring format 7; the commit log of a serializable cluster
+ *              (commits/commit_format.h), and the fence keys of its clients (api/keyspace_format.h)
+ *   2-6e07e6b  release 0.6.0: encrypted stores, and encrypted serializable clusters
  */
 #ifndef KVT_CORPUS_H
 #define KVT_CORPUS_H
@@ -59,8 +56,9 @@ void corpus_make_ordered(const char *dir);
 
 /** Makes clusters of three nodes in dir/cluster*. Skips those that exist. (corpus_cluster.c) */
 void corpus_make_cluster(const char *dir);
-/** Makes a KV_SERIALIZABLE cluster in dir, which exists. (corpus_serializable.c) */
-void corpus_make_serializable(const char *dir);
+/** Makes KV_SERIALIZABLE clusters, closed and killed, in dir/cluster-serializable*. With a key they
+ *  are encrypted. Skips those that exist. (corpus_serializable.c) */
+void corpus_make_serializable(const char *dir, kv_slice store_key);
 
 /* --- for tests (corpus_read.c): a failure ends the test --------------------------------------- */
 

@@ -443,11 +443,12 @@ int main(int argc, char **argv)
     make_kind(argv[1], "columns", make_columns);
     corpus_make_ordered(argv[1]);
     corpus_make_cluster(argv[1]);
-    make_kind(argv[1], "cluster-serializable", corpus_make_serializable);
+    corpus_make_serializable(argv[1], (kv_slice){NULL, 0});
     (void)corpus_make_dir(argv[2]);
     make_kind(argv[2], "encrypted-closed", make_encrypted_closed);
     make_kind(argv[2], "encrypted-converted", make_encrypted_converted);
     make_kind(argv[2], "encrypted-placed", make_encrypted_placed);
     make_kind(argv[2], "encrypted-columns", make_encrypted_columns);
+    corpus_make_serializable(argv[2], CORPUS_KEY);
     return 0;
 }
