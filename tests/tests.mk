@@ -122,8 +122,8 @@ decrypt: $(WORKER_DIR)/kvctl  ## decrypt a store without libkv, by the specifica
 
 # Today's version works in one cluster with RELEASED, and refuses TOO_OLD (tests/upgrade/releases.h). Only their libraries
 # are built. The programs of the tests are compiled with the kv.h of each.
-RELEASED     = 8ae4e9cb
-TOO_OLD      = a0b52172
+RELEASED     = 6e07e6b5
+TOO_OLD      = 8ae4e9cb
 RELEASED_DIR = $(BUILD)/released
 RELEASED_LIB = $(RELEASED:%=$(RELEASED_DIR)/%/$(SONAME))
 RELEASED_ALL = $(addprefix $(RELEASED_DIR)/,$(RELEASED) $(TOO_OLD))

@@ -46,9 +46,7 @@ static void walk_items(const kvi_wire_message *m)
     kvi_wire_items_iter it;
     uint32_t seen = 0;
 
-    if (m->kind == KVI_WIRE_FORWARD) {
-        walk_ops(m->u.forward.items);
-    } else if (m->kind == KVI_WIRE_PREPARE) {
+    if (m->kind == KVI_WIRE_PREPARE) {
         KVI_ASSERT(m->u.prepare.keys.count == 1 || m->u.prepare.context.len == 0);
         walk_ops(m->u.prepare.keys);
     } else if (m->kind == KVI_WIRE_PREPARED) {

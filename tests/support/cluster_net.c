@@ -95,7 +95,7 @@ static void cl_receive(kvt_cluster *cl, const cl_parcel *p)
     if (for_replica(cl, m))
         kvt_receive(n->r, p->from + 1, m);
     else
-        kvi_coordinator_receive(n->c, p->from + 1, p->from_session_id, m);
+        kvi_coordinator_receive(n->c, p->from + 1, m);
 }
 
 static void cl_deliver(kvt_cluster *cl, size_t i)

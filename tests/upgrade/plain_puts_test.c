@@ -3,8 +3,8 @@
  * and clients of both versions (processes/plain_load.h). No acknowledged put is lost at any time.
  * Between the restarts no request fails, and no siblings appear.
  *
- * The keys have different first primaries, so each mixed phase has keys whose puts a node of the
- * release orders, and keys whose puts a node of today orders.
+ * The keys have different first primaries, so each mixed phase has keys whose dots come from a node
+ * of the release, and keys whose dots come from a node of today.
  */
 #include <criterion/criterion.h>
 

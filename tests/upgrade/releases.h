@@ -7,7 +7,7 @@
 
 #define TEST(name) Test(upgrade, name, TAGS(clock), .fini = procs_fini, .timeout = 300)
 
-#define LAST    "8ae4e9cb" /* 0.5.0 */
-#define TOO_OLD "a0b52172" /* 0.4.0, which this version refuses as a peer */
+#define LAST    "6e07e6b5" /* 0.6.0 */
+#define TOO_OLD "8ae4e9cb" /* 0.5.0, which this version refuses as a peer */
 
 #endif

@@ -11,7 +11,7 @@
 #include "upgrade/releases.h"
 
 #define KEY    "0123456789abcdef0123456789abcdef"
-#define REASON "runs a release before 0.5.0: upgrade it to 0.5.0 first, or stop all nodes"
+#define REASON "runs a release before 0.6.0: upgrade it to 0.6.0 first, or stop all nodes"
 
 static procs_answer a;
 

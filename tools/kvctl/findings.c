@@ -43,8 +43,8 @@ static const struct kind {
      "check the disks of the other nodes, and whether the network passes large messages"},
     {KV_HEALTH_CLOCK, "the clock differs from the others", "set the clock"},
     {KV_HEALTH_CERTIFICATE, "the certificate has ended", "renew the file of `--tls-cert`"},
-    {KV_HEALTH_UNKNOWN, "no report, as from a release before 0.5.0",
-     "upgrade these nodes to 0.5.0 first, or stop all nodes; see kv_upgrading(7)"},
+    {KV_HEALTH_UNKNOWN, "no report, as from a release before 0.6.0",
+     "upgrade these nodes to 0.6.0 first, or stop all nodes; see kv_upgrading(7)"},
 };
 
 /** Returns true if each unreachable member was admitted, but has not taken part since then. */

@@ -5,7 +5,7 @@
  *    (refuse_certificate), and a server has no certificate to authenticate with, so the handshake
  *    fails without the key.
  * 2. A client offers its first key. A server accepts each of its keys. All keys have the same PSK
- *    identity, the only one that 0.5.0 knows, and OpenSSL tries one key for an identity. So the
+ *    identity, the only one that 0.6.0 knows, and OpenSSL tries one key for an identity. So the
  *    server chooses the key by the client's binder (choose_key). The choice grants nothing: OpenSSL
  *    verifies the binder itself.
  * 3. The role of a key is part of its derivation. So both sides agree on it, or the handshake

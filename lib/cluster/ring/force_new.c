@@ -115,7 +115,7 @@ int kvi_ring_force_new(const kvi_ring *ring, const uint64_t *lost, uint32_t coun
     if (err == KV_EINVAL && ring->target && kvi_ring_eligible_voters(ring) > 0)
         err = replace_plan(ring, nodes, count, kvi_get_u64(uuid) | 1, &made);
     if (!err && kvi_ring_find_lost_owner(made->target) != 0 && kvi_ring_eligible_voters(made) > 0) {
-        /* Release 0.5.0 flips this bit here. Each node computes this document by itself, so all
+        /* Release 0.6.0 flips this bit here. Each node computes this document by itself, so all
          * releases must arrive at the same UUID. */
         uuid[0] ^= 1;
         err = kvi_ring_remove_lost(&made);

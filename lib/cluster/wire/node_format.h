@@ -119,7 +119,7 @@ typedef struct kvi_wire_session {
     kvi_slice address; /* the client's own address */
     bool ask;          /* requests a SESSION_ANSWER */
     uint64_t known;    /* id of the member list that the client has received last; 0: none */
-    /* Never 0. Only nodes of release 0.5.0 use this field, for the writes of their clients. */
+    /* Always 1, and not used. Nodes of release 0.6.0 require the field. */
     uint64_t next;
 } kvi_wire_session;
 

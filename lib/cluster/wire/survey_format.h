@@ -19,8 +19,7 @@ enum {
     /** This survey covers the start of the iterator's page. Its last object may exceed the limits,
      *  so that the iterator advances even if that object is large. */
     KVI_WIRE_SURVEY_LEADS = 1u << 2,
-    /** The message ends with the field `until`. Only nodes with KVI_FEATURE_AFTER_0_5 are sent this
-     *  flag. */
+    /** The message ends with the field `until`. */
     KVI_WIRE_SURVEY_UNTIL = 1u << 3,
     KVI_WIRE_SURVEY_FLAGS = (1u << 4) - 1
 };

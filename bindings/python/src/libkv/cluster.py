@@ -70,7 +70,7 @@ class Member:
     refuses_writes: bool
     certificate_ends: int  # as time.time(); 0: it has none
     problems: Problem = _NO_PROBLEM  # those that health() finds at this member
-    encrypted: bool = False  # False also if its version is before 0.5.0, which does not say
+    encrypted: bool = False
     commits_behind: int = 0  # those that its copy lacks, in a serializable cluster
 
 

@@ -132,9 +132,7 @@ static int weakest_for(const kvi_wire_message *m)
         KVI_WIRE_RECEIPT,        KVI_WIRE_FRAGMENT,    KVI_WIRE_INQUIRY,  KVI_WIRE_FRAGMENT_ACK,
         KVI_WIRE_PROGRESS_ASK,   KVI_WIRE_PROXY_GET,   KVI_WIRE_WATCH,    KVI_WIRE_HISTORY,
         KVI_WIRE_REVERSE_SURVEY, KVI_WIRE_CHANNEL_CALL};
-    static const enum kvi_wire_kind writer[] = {
-        KVI_WIRE_FORWARD, KVI_WIRE_FORWARD_WITNESSED, KVI_WIRE_FINISH, KVI_WIRE_CLAIM,
-        KVI_WIRE_APPLY,   KVI_WIRE_KEEP_ANSWER,       KVI_WIRE_PREPARE};
+    static const enum kvi_wire_kind writer[] = {KVI_WIRE_APPLY, KVI_WIRE_PREPARE};
 
     for (size_t i = 0; i < sizeof reader / sizeof *reader; i++)
         if (m->kind == reader[i])
@@ -263,14 +261,14 @@ static void try_all_kinds(uint64_t seed, int role)
 
     begin(seed);
     before = digest_for(role);
-    for (unsigned kind = 1; kind < KVI_WIRE_KINDS; kind++) {
+    for (size_t k = 0; k < KVT_KIND_COUNT; k++) {
         for (unsigned i = 0; i < DRAWS * GUISES; i++) {
-            kvi_wire_message m = draw_message((enum kvi_wire_kind)kind);
+            kvi_wire_message m = draw_message(KVT_KINDS[k]);
 
             try_message(role, (enum guise)(i % GUISES), &m);
         }
         cr_assert_eq(digest_for(role), before, "SEED=%llu: role %d has changed something by %s",
-                     (unsigned long long)seed, role, kvi_wire_kind_name((enum kvi_wire_kind)kind));
+                     (unsigned long long)seed, role, kvi_wire_kind_name(KVT_KINDS[k]));
     }
     kv_sim_run(w.sim, CALM_NS);
     cr_assert_eq(digest_for(role), before, "SEED=%llu: role %d has changed something",

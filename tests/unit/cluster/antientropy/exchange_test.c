@@ -335,7 +335,6 @@ Test(antientropy_exchange, one_key_of_a_large_hash_tag_costs_few_pages)
         asked a;
 
         begin();
-        features = KVI_FEATURE_AFTER_0_5;
         for (unsigned i = 0; i < count; i++) {
             (void)snprintf(one.key, sizeof one.key, "{part}%05u", i);
             one.token = kvi_ring_token(side[0].fx.cluster.ring, kvt_text(one.key));

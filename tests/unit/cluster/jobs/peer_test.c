@@ -34,7 +34,7 @@ static unsigned marks(void)
 /* Delivers an answer whose request has ended. Returns the marks after it. */
 static unsigned hear(kvi_wire_message m)
 {
-    kvi_coordinator_receive(cl->nodes[0].c, PEER, cl->nodes[PEER - 1].fx.cluster.session_id, &m);
+    kvi_coordinator_receive(cl->nodes[0].c, PEER, &m);
     return marks();
 }
 

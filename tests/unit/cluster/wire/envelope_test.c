@@ -33,7 +33,7 @@ static void teardown(void)
 
 static enum kvi_wire_kind any_kind(void)
 {
-    return (enum kvi_wire_kind)(1 + kvt_rng_below(&draw.rng, KVI_WIRE_KINDS - 1));
+    return KVT_KINDS[kvt_rng_below(&draw.rng, KVT_KIND_COUNT)];
 }
 
 /* Opens an envelope and decodes its first message. Returns the first error. */
@@ -63,8 +63,8 @@ WIRE_TEST(every_kind_comes_back)
 
     kvi_buf_init(&again, &plain);
     for (int round = 0; round < 200; round++) {
-        for (unsigned kind = 1; kind < KVI_WIRE_KINDS; kind++) {
-            kvi_wire_message m = kvt_message(&draw, (enum kvi_wire_kind)kind), got;
+        for (size_t k = 0; k < KVT_KIND_COUNT; k++) {
+            kvi_wire_message m = kvt_message(&draw, KVT_KINDS[k]), got;
 
             kvt_envelope_of(&b, &m);
             cr_assert_eq(b.len, KVI_WIRE_HEADER_LEN + kvi_wire_message_len(&m));
@@ -120,7 +120,7 @@ WIRE_TEST(an_envelope_is_finished_again_after_more_was_added)
 
 WIRE_TEST(truncated_envelope_is_corrupt)
 {
-    kvi_wire_message m = kvt_message(&draw, KVI_WIRE_FORWARD), got;
+    kvi_wire_message m = kvt_message(&draw, KVI_WIRE_PREPARE), got;
 
     kvt_envelope_of(&b, &m);
     for (size_t len = 0; len < b.len; len++) {
@@ -166,9 +166,9 @@ WIRE_TEST(another_format_may_be_of_any_length)
 /* Truncates a message at each byte, and extends it by one byte, under a correct checksum. */
 WIRE_TEST(truncated_message_is_corrupt)
 {
-    for (unsigned kind = 1; kind < KVI_WIRE_KINDS; kind++) {
+    for (size_t k = 0; k < KVT_KIND_COUNT; k++) {
         for (int round = 0; round < 3; round++) {
-            kvi_wire_message m = kvt_message(&draw, (enum kvi_wire_kind)kind), got;
+            kvi_wire_message m = kvt_message(&draw, KVT_KINDS[k]), got;
             size_t prefix;
             kvi_buf whole, cut, bad;
 
@@ -231,15 +231,17 @@ WIRE_TEST(accepted_envelopes_are_canonical)
     kvi_buf_deinit(&again);
 }
 
-WIRE_TEST(unknown_kinds_are_skipped)
+WIRE_TEST(unknown_and_retired_kinds_are_skipped)
 {
-    /* RING_ASK 5, kind 200 with three bytes, kind 0 with none, kind 255, RING_ASK 6 */
-    static const uint8_t body[] = {2, 3, 5, 4, 200, 1, 2, 3, 1, 0, 2, 255, 7, 2, 3, 6};
+    /* RING_ASK 5, kind 200 with three bytes, kind 0 with none, kind 255, the retired kinds 8 and
+     * 40, RING_ASK 6 */
+    static const uint8_t body[] = {2, 3, 5, 4, 200, 1,  2, 3, 1, 0, 2, 255,
+                                   7, 2, 8, 1, 3,   40, 1, 1, 2, 3, 6};
     kvi_wire_header h;
     kvi_wire_reader r;
     kvi_wire_message m;
 
-    enclose(&b, kvi_slice_of(body, sizeof body), 5);
+    enclose(&b, kvi_slice_of(body, sizeof body), 7);
     OK(kvi_wire_open(kvi_buf_slice(&b), &h, &r));
     OK(kvi_wire_next(&r, &m));
     cr_assert(m.kind == KVI_WIRE_RING_ASK && m.u.ring_ask.epoch_have == 5);
@@ -294,6 +296,7 @@ WIRE_TEST(invalid_input_is_not_encoded)
     const kvi_wire_message bad[] = {
         {.kind = (enum kvi_wire_kind)0},
         {.kind = (enum kvi_wire_kind)KVI_WIRE_KINDS},
+        {.kind = (enum kvi_wire_kind)8}, /* retired */
         {.kind = KVI_WIRE_JOIN_ANSWER, .u.join_answer = {.err = KVI_PENDING}},
         {.kind = KVI_WIRE_CHANGE, .u.change = {.what = 0}},
         {.kind = KVI_WIRE_CHANGE, .u.change = {.what = KVI_WIRE_CHANGE_ADD_SPACE}},
@@ -315,14 +318,8 @@ WIRE_TEST(invalid_input_is_not_encoded)
         {.kind = KVI_WIRE_PROGRESS, .u.progress = {.complete = true, .err = KV_EIO}},
         {.kind = KVI_WIRE_SESSION_ANSWER, .u.session_answer = {.known = 0}},
         {.kind = KVI_WIRE_SESSION_ANSWER, .u.session_answer = {.known = 1, .items = junk}},
-        {.kind = KVI_WIRE_FORWARD, .u.forward = {.op = 0, .key = x}},
-        {.kind = KVI_WIRE_FORWARD, .u.forward = {.op = 4, .key = x}},
-        {.kind = KVI_WIRE_FORWARD, .u.forward = {.op = KVI_WIRE_PUT, .key = none}},
-        {.kind = KVI_WIRE_FORWARD, .u.forward = {.op = KVI_WIRE_DELETE, .key = x, .value = x}},
-        {.kind = KVI_WIRE_FORWARD, .u.forward = {.op = KVI_WIRE_PUT, .key = x, .items = junk}},
-        {.kind = KVI_WIRE_FORWARD, .u.forward = {.op = KVI_WIRE_BATCH}},
-        {.kind = KVI_WIRE_FORWARD, .u.forward = {.op = KVI_WIRE_BATCH, .items = junk}},
-        {.kind = KVI_WIRE_FORWARD, .u.forward = {.op = KVI_WIRE_BATCH, .key = x, .items = junk}},
+        {.kind = KVI_WIRE_PREPARE, .u.prepare = {.id = 1}},
+        {.kind = KVI_WIRE_PREPARE, .u.prepare = {.keys = junk}},
         {.kind = KVI_WIRE_APPLY, .u.apply = {.id = 1}},
         {.kind = KVI_WIRE_APPLY, .u.apply = {.items = junk}},
         {.kind = KVI_WIRE_APPLY, .u.apply = {.flags = 4, .items = junk}},

@@ -115,7 +115,7 @@ Test(wire_items, invalid_input_is_not_encoded, .init = setup)
         int err;
     } ops[] = {
         {{0, 1, 0, text("k"), none}, KV_EINVAL},
-        {{KVI_WIRE_BATCH, 1, 0, text("k"), none}, KV_EINVAL},
+        {{KVI_WIRE_DELETE + 1, 1, 0, text("k"), none}, KV_EINVAL},
         {{KVI_WIRE_PUT, 1, 0, none, text("v")}, KV_EINVAL},
         {{KVI_WIRE_DELETE, 1, 0, text("k"), text("v")}, KV_EINVAL},
         {{KVI_WIRE_DELETE, 1, 5, text("k"), none}, KV_EINVAL},

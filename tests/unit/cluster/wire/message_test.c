@@ -5,9 +5,11 @@
 
 #include "unit/cluster/wire/messages_draw.h"
 
-Test(wire_message, an_unknown_kind_has_no_codec_no_id_and_no_sender)
+/* The retired numbers are listed again here, so that none leaves KVI_WIRE_RETIRED unnoticed. */
+Test(wire_message, an_unknown_or_retired_kind_has_no_codec_no_id_and_no_sender)
 {
-    static const unsigned unknown[] = {0, KVI_WIRE_KINDS, 255};
+    static const unsigned unknown[] = {0,  8, 9, 33, 34, 35, 36, 37, 38, 39, 40, KVI_WIRE_KINDS,
+                                       255};
 
     for (size_t i = 0; i < sizeof unknown / sizeof *unknown; i++) {
         const kvi_wire_row *row = kvi_wire_row_of(unknown[i]);
@@ -21,23 +23,22 @@ Test(wire_message, an_unknown_kind_has_no_codec_no_id_and_no_sender)
 
 Test(wire_message, members_may_send_every_kind_and_strangers_none)
 {
-    for (unsigned kind = 1; kind < KVI_WIRE_KINDS; kind++) {
-        cr_assert(kvi_wire_may_send((enum kvi_wire_kind)kind, KVI_WIRE_FROM_MEMBER));
-        cr_assert_not(kvi_wire_may_send((enum kvi_wire_kind)kind, KVI_WIRE_FROM_STRANGER));
+    for (size_t k = 0; k < KVT_KIND_COUNT; k++) {
+        cr_assert(kvi_wire_may_send(KVT_KINDS[k], KVI_WIRE_FROM_MEMBER));
+        cr_assert_not(kvi_wire_may_send(KVT_KINDS[k], KVI_WIRE_FROM_STRANGER));
     }
 }
 
 Test(wire_message, the_id_is_found_where_the_row_says)
 {
-    kvi_wire_message offer = {.kind = KVI_WIRE_OFFER, .u.offer.apply.id = 7};
-    kvi_wire_message claim = {.kind = KVI_WIRE_CLAIM_ANSWER,
-                              .u.claim_answer = {.id = 8, .number = 9}};
+    kvi_wire_message apply = {.kind = KVI_WIRE_APPLY, .u.apply.id = 7};
+    kvi_wire_message get = {.kind = KVI_WIRE_PROXY_GET, .u.proxy_get = {.id = 8, .space = 9}};
     kvi_wire_message ask = {.kind = KVI_WIRE_RING_ASK, .u.ring_ask = {5}};
 
-    cr_assert_eq(kvi_wire_id_of(&offer), 7);
-    cr_assert_eq(kvi_wire_label_of(&offer).id, 7);
-    cr_assert_eq(kvi_wire_id_of(&claim), 8);
-    cr_assert_eq(kvi_wire_label_of(&claim).id, 0, "only kinds that may be long have labels");
+    cr_assert_eq(kvi_wire_id_of(&apply), 7);
+    cr_assert_eq(kvi_wire_label_of(&apply).id, 7);
+    cr_assert_eq(kvi_wire_id_of(&get), 8);
+    cr_assert_eq(kvi_wire_label_of(&get).id, 0, "only kinds that may be long have labels");
     cr_assert_eq(kvi_wire_id_of(&ask), 0);
 }
 

@@ -10,7 +10,6 @@ void kvt_messages_init(kvt_messages *d, const kvi_mem *mem, uint64_t seed)
 {
     kvt_rng_init(&d->rng, seed);
     kvi_buf_init(&d->items, mem);
-    kvi_buf_init(&d->offered, mem);
     for (size_t i = 0; i < sizeof d->bytes; i++)
         d->bytes[i] = (uint8_t)kvt_rng_next(&d->rng);
 }
@@ -18,7 +17,6 @@ void kvt_messages_init(kvt_messages *d, const kvi_mem *mem, uint64_t seed)
 void kvt_messages_deinit(kvt_messages *d)
 {
     kvi_buf_deinit(&d->items);
-    kvi_buf_deinit(&d->offered);
 }
 
 static void ok(int err)
@@ -63,7 +61,7 @@ static kvi_wire_items any_items(kvt_messages *d, enum kvi_wire_kind kind, uint32
     for (uint32_t i = 0; i < count; i++) {
         kvi_slice key = some(d, 1, KVI_WIRE_KEY_MAX);
 
-        if (kind == KVI_WIRE_FORWARD) {
+        if (kind == KVI_WIRE_PREPARE) {
             kvi_wire_op op = {KVI_WIRE_DELETE, any32(d), 0, key, {NULL, 0}};
 
             if (below(d, 2)) {
@@ -83,31 +81,6 @@ static kvi_wire_items any_items(kvt_messages *d, enum kvi_wire_kind kind, uint32
         }
     }
     return (kvi_wire_items){count, kvi_buf_slice(&d->items)};
-}
-
-static kvi_wire_forward any_forward(kvt_messages *d)
-{
-    kvi_wire_forward f = {
-        .seq = any(d),
-        .op = (uint8_t)(KVI_WIRE_PUT + below(d, 3)),
-        .flags = any32(d),
-        .r = (uint8_t)any(d),
-        .w = (uint8_t)any(d),
-        .durability = (uint8_t)any(d),
-        .condition = (uint8_t)any(d),
-        .timeout_ns = any(d),
-        .ttl_ms = any(d),
-        .space = any32(d),
-        .context = some(d, 0, KVI_WIRE_CONTEXT_MAX),
-    };
-
-    if (f.op == KVI_WIRE_BATCH)
-        f.items = any_items(d, KVI_WIRE_FORWARD, 1);
-    else
-        f.key = some(d, 1, KVI_WIRE_KEY_MAX);
-    if (f.op == KVI_WIRE_PUT)
-        f.value = some(d, 0, KVI_WIRE_VALUE_MAX);
-    return f;
 }
 
 static kvi_wire_propose any_propose(kvt_messages *d)
@@ -303,7 +276,7 @@ static kvi_wire_prepare any_prepare(kvt_messages *d)
                           (uint8_t)any(d),
                           any(d),
                           {NULL, 0},
-                          any_items(d, KVI_WIRE_FORWARD, 1)};
+                          any_items(d, KVI_WIRE_PREPARE, 1)};
 
     if (p.keys.count == 1)
         p.context = some(d, 0, KVI_WIRE_CONTEXT_MAX);
@@ -319,78 +292,6 @@ static kvi_wire_prepared any_prepared(kvt_messages *d)
 
     p.counter += p.counter == 1 && p.birth == 0;
     return p;
-}
-
-static kvi_wire_write_id any_write(kvt_messages *d)
-{
-    kvi_wire_write_id w = {any(d), any(d), any32(d), 1 + any(d) / 2, 0};
-
-    w.least = below(d, w.number + 1);
-    return w;
-}
-
-/* The codec does not decode the writes of an offer. */
-static kvi_wire_items any_offered(kvt_messages *d)
-{
-    uint32_t count = (uint32_t)below(d, 4);
-
-    kvi_buf_clear(&d->offered);
-    for (uint32_t i = 0; i < count; i++)
-        ok(kvi_buf_append(&d->offered, "write", 5));
-    return (kvi_wire_items){count, kvi_buf_slice(&d->offered)};
-}
-
-static kvi_wire_offer any_offer(kvt_messages *d)
-{
-    kvi_wire_offer o = {any_apply(d), any(d), below(d, 2), false, any_offered(d)};
-
-    o.direct = o.strict && o.offered.count > 0 && o.witness_session_id % 2;
-
-    o.apply.flags = 0;
-    o.apply.hint_for = 0;
-    return o;
-}
-
-static kvi_wire_offer_answer any_offer_answer(kvt_messages *d)
-{
-    kvi_wire_offer_answer a = {
-        any(d), (uint8_t)(1 + below(d, 4)), (uint8_t)any(d), any(d), any(d), {0, {NULL, 0}}};
-
-    if (a.said == KVI_WIRE_VERDICT_NOT_COVERED)
-        a.objects = any_items(d, KVI_WIRE_APPLY, 0);
-    return a;
-}
-
-static void draw_of_witnesses(kvt_messages *d, kvi_wire_message *m)
-{
-    switch ((int)m->kind) {
-    case KVI_WIRE_FORWARD_WITNESSED:
-    case KVI_WIRE_FINISH:
-        m->u.forward = any_forward(d);
-        m->u.forward.write = any_write(d);
-        m->u.forward.witness_count = m->kind == KVI_WIRE_FINISH ? 0 : (uint8_t)(1 + below(d, 2));
-        for (unsigned i = 0; i < m->u.forward.witness_count; i++)
-            m->u.forward.witnesses[i] = (kvi_wire_witness){any(d), any(d)};
-        break;
-    case KVI_WIRE_OFFER:
-        m->u.offer = any_offer(d);
-        break;
-    case KVI_WIRE_OFFER_ANSWER:
-        m->u.offer_answer = any_offer_answer(d);
-        break;
-    case KVI_WIRE_CLAIM:
-        m->u.claim = (kvi_wire_claim){any(d), any_write(d), any(d)};
-        break;
-    case KVI_WIRE_CLAIM_ANSWER:
-        m->u.claim_answer = (kvi_wire_claim_answer){any(d), any(d), (uint8_t)(1 + below(d, 2))};
-        break;
-    case KVI_WIRE_KEEP:
-        m->u.keep = (kvi_wire_keep){any(d), any(d)};
-        break;
-    default:
-        m->u.keep_answer = (kvi_wire_keep_answer){any(d), below(d, 2)};
-        break;
-    }
 }
 
 static kvi_wire_change_answer any_change_answer(kvt_messages *d)
@@ -509,16 +410,9 @@ kvi_wire_message kvt_message(kvt_messages *d, enum kvi_wire_kind kind)
 {
     kvi_wire_message m = {.kind = kind};
 
-    if (kind >= KVI_WIRE_FORWARD_WITNESSED && kind <= KVI_WIRE_KEEP_ANSWER) {
-        draw_of_witnesses(d, &m);
-        return m;
-    }
     switch ((int)kind) {
-    case KVI_WIRE_FORWARD:
-        m.u.forward = any_forward(d);
-        break;
-    case KVI_WIRE_FORWARD_ANSWER:
-        m.u.forward_answer = any_forward_answer(d);
+    case KVI_WIRE_PROXY_ANSWER:
+        m.u.proxy_answer = any_forward_answer(d);
         break;
     case KVI_WIRE_PREPARE:
         m.u.prepare = any_prepare(d);

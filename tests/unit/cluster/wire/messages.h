@@ -13,13 +13,17 @@
 typedef struct kvt_messages {
     kvt_rng rng;
     kvi_buf items;
-    kvi_buf offered; /* the items of an OFFER's second list */
     uint8_t bytes[4096];
 } kvt_messages;
 
 /** mem is borrowed. */
 void kvt_messages_init(kvt_messages *d, const kvi_mem *mem, uint64_t seed);
 void kvt_messages_deinit(kvt_messages *d);
+
+/** All kinds of messages. Their numbers have gaps. */
+#define KVT_KIND(number, name, ...) KVI_WIRE_##name,
+static const enum kvi_wire_kind KVT_KINDS[] = {KVI_WIRE_TABLE(KVT_KIND)};
+#define KVT_KIND_COUNT (sizeof KVT_KINDS / sizeof *KVT_KINDS)
 
 /** Draws a message that the encoder accepts. Valid until the next draw. The order of the draws
  *  within a message depends on the compiler, so another one may draw other messages from the same

@@ -7,13 +7,6 @@
 #define SAME_BYTES(field) kvi_slice_eq(a->field, b->field)
 #define SAME_ITEMS(field) (SAME(field.count) && SAME_BYTES(field.bytes))
 
-static bool same_forward(const kvi_wire_forward *a, const kvi_wire_forward *b)
-{
-    return SAME(seq) && SAME(op) && SAME(flags) && SAME(r) && SAME(w) && SAME(durability) &&
-           SAME(condition) && SAME(timeout_ns) && SAME(ttl_ms) && SAME(space) && SAME_BYTES(key) &&
-           SAME_BYTES(value) && SAME_BYTES(context) && SAME_ITEMS(items);
-}
-
 static bool same_forward_answer(const kvi_wire_forward_answer *a, const kvi_wire_forward_answer *b)
 {
     return SAME(seq) && SAME(err) && SAME(definitive) && SAME(acks) && SAME(primaries) &&
@@ -151,54 +144,6 @@ static bool same_later(const kvi_wire_message *a, const kvi_wire_message *b)
     }
 }
 
-static bool same_write(const kvi_wire_write_id *a, const kvi_wire_write_id *b)
-{
-    return SAME(origin) && SAME(session_id) && SAME(incarnation) && SAME(number) && SAME(least);
-}
-
-static bool same_witnessed(const kvi_wire_forward *a, const kvi_wire_forward *b)
-{
-    bool same = same_forward(a, b) && same_write(&a->write, &b->write) && SAME(witness_count);
-
-    for (unsigned i = 0; same && i < a->witness_count; i++)
-        same = SAME(witnesses[i].node) && SAME(witnesses[i].session_id);
-    return same;
-}
-
-static bool same_offer(const kvi_wire_offer *a, const kvi_wire_offer *b)
-{
-    return same_apply(&a->apply, &b->apply) && SAME(witness_session_id) && SAME(strict) &&
-           SAME(direct) && SAME_ITEMS(offered);
-}
-
-static bool same_offer_answer(const kvi_wire_offer_answer *a, const kvi_wire_offer_answer *b)
-{
-    return SAME(id) && SAME(said) && SAME(durability) && SAME(refused) && SAME(generation) &&
-           SAME_ITEMS(objects);
-}
-
-static bool same_of_witnesses(const kvi_wire_message *a, const kvi_wire_message *b)
-{
-    switch ((int)a->kind) {
-    case KVI_WIRE_FORWARD_WITNESSED:
-    case KVI_WIRE_FINISH:
-        return same_witnessed(&a->u.forward, &b->u.forward);
-    case KVI_WIRE_OFFER:
-        return same_offer(&a->u.offer, &b->u.offer);
-    case KVI_WIRE_OFFER_ANSWER:
-        return same_offer_answer(&a->u.offer_answer, &b->u.offer_answer);
-    case KVI_WIRE_CLAIM:
-        return SAME(u.claim.id) && same_write(&a->u.claim.write, &b->u.claim.write) &&
-               SAME(u.claim.witness_session_id);
-    case KVI_WIRE_CLAIM_ANSWER:
-        return SAME(u.claim_answer.id) && SAME(u.claim_answer.number) && SAME(u.claim_answer.said);
-    case KVI_WIRE_KEEP:
-        return SAME(u.keep.id) && SAME(u.keep.seq);
-    default:
-        return SAME(u.keep_answer.id) && SAME(u.keep_answer.kept);
-    }
-}
-
 static bool same_of_ring(const kvi_wire_message *a, const kvi_wire_message *b)
 {
     switch ((int)a->kind) {
@@ -237,15 +182,11 @@ bool kvt_message_same(const kvi_wire_message *a, const kvi_wire_message *b)
 {
     if (a->kind != b->kind)
         return false;
-    if (a->kind >= KVI_WIRE_FORWARD_WITNESSED && a->kind <= KVI_WIRE_KEEP_ANSWER)
-        return same_of_witnesses(a, b);
     switch ((int)a->kind) {
     case KVI_WIRE_GOSSIP:
         return SAME_BYTES(u.gossip.body);
-    case KVI_WIRE_FORWARD:
-        return same_forward(&a->u.forward, &b->u.forward);
-    case KVI_WIRE_FORWARD_ANSWER:
-        return same_forward_answer(&a->u.forward_answer, &b->u.forward_answer);
+    case KVI_WIRE_PROXY_ANSWER:
+        return same_forward_answer(&a->u.proxy_answer, &b->u.proxy_answer);
     case KVI_WIRE_PREPARE:
         return same_prepare(&a->u.prepare, &b->u.prepare);
     case KVI_WIRE_PREPARED:
