@@ -143,8 +143,7 @@ KVI_WIRE_CODEC kvi_wire_code_register_answer(kvi_wire_io io, kvi_wire_register_a
     return NULL;
 }
 
-/** Asks a replica to do a get for a read-only client (coordinator/read/proxy.h). The answer is a
- *  kvi_wire_forward_answer, whose `object` is the version. */
+/** Asks a replica to do a get for a read-only client (coordinator/read/proxy.h). */
 typedef struct kvi_wire_proxy_get {
     uint64_t id;
     uint32_t space;
@@ -159,6 +158,32 @@ KVI_WIRE_CODEC kvi_wire_code_proxy_get(kvi_wire_io io, kvi_wire_proxy_get *m)
     kvi_wire_varint32(io, &m->timeout_ms);
     kvi_wire_bytes(io, &m->key, KVI_WIRE_KEY_MAX);
     return kvi_wire_checks(io) && m->key.len == 0 ? "its key is empty" : NULL;
+}
+
+typedef struct kvi_wire_proxy_answer {
+    uint64_t id;
+    int32_t err;
+    uint8_t acks, durability;
+    kvi_slice context;
+    kvi_slice object; /* the encoded version */
+    kvi_slice detail;
+} kvi_wire_proxy_answer;
+
+KVI_WIRE_CODEC kvi_wire_code_proxy_answer(kvi_wire_io io, kvi_wire_proxy_answer *m)
+{
+    bool valid;
+
+    kvi_wire_varint64(io, &m->id);
+    kvi_wire_err(io, &m->err);
+    valid = kvi_wire_constant(io, 0);
+    kvi_wire_u8(io, &m->acks);
+    valid &= kvi_wire_constant(io, 0);
+    valid &= kvi_wire_constant(io, 0);
+    kvi_wire_u8(io, &m->durability);
+    kvi_wire_bytes(io, &m->context, KVI_WIRE_CONTEXT_MAX);
+    kvi_wire_bytes(io, &m->object, KVI_WIRE_ENVELOPE_MAX);
+    kvi_wire_detail(io, &m->detail);
+    return kvi_wire_checks(io) && !valid ? "a constant byte has another value" : NULL;
 }
 
 #endif

@@ -105,7 +105,7 @@ static void due(kvi_job *job)
                                                                : c->now_ns + KVI_REQUEST_POLL_NS));
 }
 
-static int take_result(kvi_request *r, const kvi_wire_forward_answer *answer)
+static int take_result(kvi_request *r, const kvi_wire_proxy_answer *answer)
 {
     int err = kvi_buf_set(&r->sealed, answer->context.data, answer->context.len);
 
@@ -120,7 +120,7 @@ static int take_result(kvi_request *r, const kvi_wire_forward_answer *answer)
 static void receive(kvi_job *job, uint64_t from, const kvi_wire_message *m)
 {
     asker *a = KVI_CONTAINER_OF(job, asker, job);
-    const kvi_wire_forward_answer *answer = &m->u.proxy_answer;
+    const kvi_wire_proxy_answer *answer = &m->u.proxy_answer;
     kvi_request *r = a->request;
 
     if (m->kind != KVI_WIRE_PROXY_ANSWER)
@@ -179,7 +179,7 @@ static uint64_t hash_of(uint64_t from, uint64_t id)
     return kvi_mix64(from) ^ id;
 }
 
-static void send_answer(kvi_coordinator *c, uint64_t to, kvi_wire_forward_answer answer,
+static void send_answer(kvi_coordinator *c, uint64_t to, kvi_wire_proxy_answer answer,
                         const char *detail)
 {
     kvi_wire_message m = {.kind = KVI_WIRE_PROXY_ANSWER, .u.proxy_answer = answer};
@@ -194,12 +194,12 @@ static void got(kvi_request *get)
     kvi_coordinator *c = p->coordinator;
 
     send_answer(c, p->from,
-                (kvi_wire_forward_answer){.seq = p->id,
-                                          .err = get->err,
-                                          .acks = get->acks,
-                                          .durability = get->reached,
-                                          .context = kvi_buf_slice(&get->sealed),
-                                          .object = kvi_buf_slice(&get->object)},
+                (kvi_wire_proxy_answer){.id = p->id,
+                                        .err = get->err,
+                                        .acks = get->acks,
+                                        .durability = get->reached,
+                                        .context = kvi_buf_slice(&get->sealed),
+                                        .object = kvi_buf_slice(&get->object)},
                 get->detail);
     kvi_map_remove(&c->proxied, hash_of(p->from, p->id));
     kvi_map_trim(&c->proxied);
@@ -242,6 +242,5 @@ void kvi_proxy_serve(kvi_coordinator *c, uint64_t from, const kvi_wire_proxy_get
     int err = kvi_map_find(&c->proxied, hash_of(from, m->id)) ? KV_OK : begin_get(c, from, m);
 
     if (err)
-        send_answer(c, from, (kvi_wire_forward_answer){.seq = m->id, .err = err},
-                    kvi_error_detail());
+        send_answer(c, from, (kvi_wire_proxy_answer){.id = m->id, .err = err}, kvi_error_detail());
 }

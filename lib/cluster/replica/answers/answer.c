@@ -103,8 +103,7 @@ static inline void answer_read(kvi_replica *r, uint64_t to, uint64_t id, int err
  * writes that fallback replicas have taken in its place (behind.h). */
 KVI_COLD static void warn_reader(const read_job *job)
 {
-    const kvi_wire_message m = {.kind = KVI_WIRE_DISK,
-                                .u.disk = {.id = job->id, .answer = true, .full = true}};
+    const kvi_wire_message m = {.kind = KVI_WIRE_BEHIND, .u.behind.id = job->id};
 
     job->replica->effects->ops->send(job->replica->effects, job->from, &m);
 }

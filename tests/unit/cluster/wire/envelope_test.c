@@ -252,6 +252,26 @@ WIRE_TEST(unknown_and_retired_kinds_are_skipped)
     cr_assert_str_eq(kvi_wire_kind_name(KVI_WIRE_SCAN_ANSWER), "SCAN_ANSWER");
 }
 
+/* The bytes are those that release 0.6.0 sends. */
+WIRE_TEST(constant_bytes_are_kept_and_checked)
+{
+    uint8_t body[] = {4, 60, 7, 1, 1, 13, 65, 7, 0, 0, 2, 0, 0, 3, 1, 'c', 1, 'o', 0};
+    const kvi_wire_message behind = {.kind = KVI_WIRE_BEHIND, .u.behind.id = 7};
+    const kvi_wire_message answer = {
+        .kind = KVI_WIRE_PROXY_ANSWER,
+        .u.proxy_answer = {
+            .id = 7, .acks = 2, .durability = 3, .context = {"c", 1}, .object = {"o", 1}}};
+    kvi_wire_message got;
+
+    kvt_envelope_of(&b, &behind);
+    OK(kvi_wire_add(&b, &answer));
+    cr_assert_eq(b.len, KVI_WIRE_HEADER_LEN + sizeof body);
+    cr_assert_arr_eq(b.data + KVI_WIRE_HEADER_LEN, body, sizeof body);
+    body[4] = 0;
+    enclose(&b, kvi_slice_of(body, 5), 1);
+    cr_assert_eq(first(kvi_buf_slice(&b), &got), KV_ECORRUPT);
+}
+
 WIRE_TEST(malformed_messages_end_the_walk)
 {
     static const struct {

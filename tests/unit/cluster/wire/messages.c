@@ -124,13 +124,11 @@ static kvi_wire_change any_change(kvt_messages *d)
     return c;
 }
 
-static kvi_wire_forward_answer any_forward_answer(kvt_messages *d)
+static kvi_wire_proxy_answer any_proxy_answer(kvt_messages *d)
 {
-    kvi_wire_forward_answer a = {.seq = any(d), .err = any_err(d), .definitive = below(d, 2)};
+    kvi_wire_proxy_answer a = {.id = any(d), .err = any_err(d)};
 
     a.acks = (uint8_t)any(d);
-    a.primaries = (uint8_t)any(d);
-    a.fallbacks = (uint8_t)any(d);
     a.durability = (uint8_t)any(d);
     a.context = some(d, 0, KVI_WIRE_CONTEXT_MAX);
     a.object = some(d, 0, KVI_WIRE_VALUE_MAX);
@@ -411,8 +409,11 @@ kvi_wire_message kvt_message(kvt_messages *d, enum kvi_wire_kind kind)
     kvi_wire_message m = {.kind = kind};
 
     switch ((int)kind) {
+    case KVI_WIRE_BEHIND:
+        m.u.behind.id = any(d);
+        break;
     case KVI_WIRE_PROXY_ANSWER:
-        m.u.proxy_answer = any_forward_answer(d);
+        m.u.proxy_answer = any_proxy_answer(d);
         break;
     case KVI_WIRE_PREPARE:
         m.u.prepare = any_prepare(d);

@@ -7,11 +7,10 @@
 #define SAME_BYTES(field) kvi_slice_eq(a->field, b->field)
 #define SAME_ITEMS(field) (SAME(field.count) && SAME_BYTES(field.bytes))
 
-static bool same_forward_answer(const kvi_wire_forward_answer *a, const kvi_wire_forward_answer *b)
+static bool same_proxy_answer(const kvi_wire_proxy_answer *a, const kvi_wire_proxy_answer *b)
 {
-    return SAME(seq) && SAME(err) && SAME(definitive) && SAME(acks) && SAME(primaries) &&
-           SAME(fallbacks) && SAME(durability) && SAME_BYTES(context) && SAME_BYTES(object) &&
-           SAME_BYTES(detail);
+    return SAME(id) && SAME(err) && SAME(acks) && SAME(durability) && SAME_BYTES(context) &&
+           SAME_BYTES(object) && SAME_BYTES(detail);
 }
 
 static bool same_change(const kvi_wire_change *a, const kvi_wire_change *b)
@@ -186,7 +185,7 @@ bool kvt_message_same(const kvi_wire_message *a, const kvi_wire_message *b)
     case KVI_WIRE_GOSSIP:
         return SAME_BYTES(u.gossip.body);
     case KVI_WIRE_PROXY_ANSWER:
-        return same_forward_answer(&a->u.proxy_answer, &b->u.proxy_answer);
+        return same_proxy_answer(&a->u.proxy_answer, &b->u.proxy_answer);
     case KVI_WIRE_PREPARE:
         return same_prepare(&a->u.prepare, &b->u.prepare);
     case KVI_WIRE_PREPARED:
