@@ -136,11 +136,15 @@ $(RELEASED_ALL:=/node): %/node: tests/upgrade/released_worker.c tests/support/na
   $(addprefix tests/integration/processes/,node_program.c node_program.h protocol.h) %/$(SONAME)
 	$(link_released)
 
+$(RELEASED_ALL:=/serial_node): %/serial_node: tests/support/names.c \
+  $(addprefix tests/integration/processes/,serial_worker.c serial_protocol.h node_program.c node_program.h protocol.h) %/$(SONAME)
+	$(link_released)
+
 $(RELEASED_ALL:=/kill_worker): %/kill_worker: $(addprefix tests/integration/engine/,kill_worker.c kill_shared.h) %/$(SONAME)
 	$(link_released)
 
 .PHONY: upgrade upgrade-last abi corpus
-upgrade: $(RELEASED_ALL:=/node) $(RELEASED:%=$(RELEASED_DIR)/%/kill_worker) $(RELEASE)/libkv.so  ## nodes of the releases and of this version in one cluster
+upgrade: $(RELEASED_ALL:=/node) $(addprefix $(RELEASED_DIR)/$(RELEASED)/,kill_worker serial_node) $(RELEASE)/libkv.so  ## nodes of the releases and of this version in one cluster
 	@$(MAKE) test T=tests/upgrade
 
 upgrade-last:  ## the same, and `abi`, without the release that is too old

@@ -220,7 +220,8 @@ void procs_start(procs *m, unsigned node)
                    : n->is_serializable ? "serial"
                                         : "node");
     if (n->release) {
-        (void)snprintf(program, sizeof program, "%s/../../../released/%s/node", bin, n->release);
+        (void)snprintf(program, sizeof program, "%s/../../../released/%s/%s", bin, n->release,
+                       n->is_serializable ? "serial_node" : "node");
         (void)snprintf(library, sizeof library, "%s/../../../released/%s", bin,
                        n->todays_library ? "../release" : n->release);
     }

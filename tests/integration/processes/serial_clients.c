@@ -92,17 +92,20 @@ static void note_write(procs_client *c, int err, const serial_outcome *o)
     if (!err)
         all->unproven[c->node] = 0;
     all->transactions += !err && s->view == SERIAL_TXN;
+    all->transactions_at[c->node] += !err && s->view == SERIAL_TXN;
     all->uncertain += e.fate == SERIAL_MAYBE;
 }
 
-static bool is_allowed(const serial_step *s, int err)
+static bool is_allowed(const procs_client *c, int err)
 {
+    const serial_step *s = &c->step;
+
     switch (err) {
     case KV_OK:
     case PROCS_DIED:
         return true;
     case KV_EUNAVAILABLE:
-        return !is_read(s) || !s->continues;
+        return !is_read(s) || !s->continues || c->all->m->nodes[c->node].setup.client;
     case KV_EUNCERTAIN:
         return !is_read(s);
     case KV_ECONFLICT:
@@ -117,7 +120,7 @@ static void answered(void *user, const procs_answer *a)
     procs_client *c = user;
     const serial_step *s = &c->step;
 
-    if (!is_allowed(s, a->err))
+    if (!is_allowed(c, a->err))
         cr_assert_fail("%s %x at node %u, view %d%s: %s: %s", CALLS[s->call], s->id, c->node,
                        s->view, s->continues ? ", continued" : "", kv_strerror(a->err), a->detail);
     c->waiting = false;

@@ -1,6 +1,6 @@
 /*
- * Concurrent clients in the members of a KV_SERIALIZABLE cluster of real processes. They record
- * what they see in the history of the simulated swarm (sim/cluster/serializable/history.h).
+ * Concurrent clients in the processes of a KV_SERIALIZABLE cluster. They record what they see in
+ * the history of the simulated swarm (sim/cluster/serializable/history.h).
  *
  * 1. An operation is a get, a scan, a put, a delete, an addition, a batch, or the steps of a
  *    snapshot or transaction (serial_protocol.h).
@@ -10,7 +10,8 @@
  *    Each other one doubles the search, so a member gets no more once it has a few, until one of
  *    its writes succeeds.
  * 4. Any error but the two of kv_serializable(7) and a transaction's conflict fails the test. So
- *    does a view that is unavailable after its first read.
+ *    does a view that is unavailable after its first read, except at a KV_CLIENT, whose view is at
+ *    a member that may fail or answer late.
  */
 #ifndef KVT_INTEGRATION_SERIAL_CLIENTS_H
 #define KVT_INTEGRATION_SERIAL_CLIENTS_H
@@ -46,6 +47,7 @@ typedef struct procs_clients {
     uint32_t ids;
     size_t receipts[SERIAL_IDS]; /* by id: 1 + the index of an event with a receipt; otherwise 0 */
     unsigned unproven[PROCS_NODES_MAX];
+    unsigned transactions_at[PROCS_NODES_MAX]; /* that have succeeded */
     procs_client clients[PROCS_NODES_MAX][SERIAL_CLIENTS];
     unsigned transactions, conflicts, uncertain, late, unavailable; /* for reports */
 } procs_clients;

@@ -1,6 +1,7 @@
 /*
- * A member of a KV_SERIALIZABLE cluster as a process of its own; see node_program.h. Clients have
- * no calls on data in this mode, so threads of this program make them (serial_protocol.h).
+ * A member or client of a KV_SERIALIZABLE cluster as a process of its own; see node_program.h. Its
+ * threads make the calls on data (serial_protocol.h). `make upgrade` also builds it with the last
+ * release, so it links only with the public functions of libkv.
  */
 #include <pthread.h>
 #include <stdio.h>
@@ -8,7 +9,6 @@
 
 #include "integration/processes/node_program.h"
 #include "integration/processes/serial_protocol.h"
-#include "system/base/check.h"
 
 #define TEXT_MAX 32u
 #define SLOT     "k" /* the prefixes of keys */
@@ -328,25 +328,25 @@ static void begin(kv *db, const procs_request *q)
     client *c;
 
     memcpy(&step, q->context, sizeof step);
-    KVI_ASSERT(step.client < SERIAL_CLIENTS);
+    if (step.client >= SERIAL_CLIENTS)
+        abort();
     c = &clients[step.client];
     join(c);
     c->spaces[0] = db;
     c->step = step;
     c->answer.id = q->id;
     c->has_thread = pthread_create(&c->thread, NULL, run_step, c) == 0;
-    KVI_ASSERT(c->has_thread);
+    if (!c->has_thread)
+        abort();
 }
 
 static void end_all(void)
 {
     for (client *c = clients; c < clients + SERIAL_CLIENTS; c++) {
-        int err;
-
         join(c);
         close_view(c);
-        err = kv_close(c->spaces[1]);
-        KVI_ASSERT(err == KV_OK);
+        if (kv_close(c->spaces[1]) != KV_OK)
+            abort();
     }
 }
 
