@@ -93,7 +93,14 @@ test: test-programs  ## the quick tests, and a few seeds of each simulation; T= 
 	@KVT_BIN_DIR='$(abspath $(WORKER_DIR))' $(ENV.$(PROFILE)) \
 	  $(foreach v,JOBS TAGS SHARE ARGS LIMIT_S SEEDS SECONDS,$(if $($v),$v=$(call quote,$($v)))) \
 	  sh tests/support/run.sh $(foreach path,$T,$(call programs,$(path)))
-check: test
+
+# Whole files, so that few tests are compiled.
+CHECK_SIMS = sim/engine/model/model_test sim/engine/power/power_test \
+               $(if $(SMALL),,$(addprefix sim/cluster/,swarm/swarm_test serializable/swarm_test))
+CHECK_REAL = integration/compatibility/corpus_test $(if $(SMALL),,integration/compatibility/cluster_corpus_test) \
+               integration/engine/kill_test
+check:  ## the main tests: the model, power loss, both kinds of cluster, killed writers, and the stores of all releases
+	@$(MAKE) test T='$(addprefix tests/,$(CHECK_SIMS) $(CHECK_REAL))' SEEDS=8 KILLS=20
 
 asan:  ## the same under ASan, LeakSanitizer and UBSan; needs deps-ci
 	@$(MAKE) test PROFILE=asan
