@@ -14,11 +14,13 @@ FLAGS.bindings = $(COMMON) -D_GNU_SOURCE -isystem $(PYTHON_INCLUDE) -isystem $(N
 
 # Each of these steps is the script .ci/lint-STEP.
 SCRIPTED = layers systems map protocol bindings events limits paths
-STEPS    = $(SCRIPTED) format size tests planted header amalgamation man shell python javascript warnings tidy
+STEPS    = $(SCRIPTED) format size tests planted header amalgamation man shell python javascript warnings
 
-.PHONY: lint $(STEPS:%=lint-%) lint-objects lint-small lint-tidy-cpp lint-analyzer lint-workflow format
-lint: $(STEPS:%=lint-%)  ## all rules of CONTRIBUTING.md, warnings, and the linters of each language
+.PHONY: lint lint-quick $(STEPS:%=lint-%) lint-objects lint-small lint-tidy lint-tidy-cpp lint-analyzer lint-workflow format
+lint: lint-quick lint-tidy  ## all rules of CONTRIBUTING.md, warnings, and the linters of each language
 	@echo 'lint: all clean'
+
+lint-quick: $(STEPS:%=lint-%)  ## the same without clang-tidy, which takes most of the time
 
 $(SCRIPTED:%=lint-%):
 	@sh .ci/$@
