@@ -8,6 +8,7 @@
 #include "cluster/handoff/delivery.h"
 
 #include "cluster/port/resend.h"
+#include "cluster/port/timer_heap.h"
 #include "cluster/replica/stored/key.h"
 #include "cluster/ring/preference.h"
 #include "system/base/check.h"
@@ -159,6 +160,12 @@ static int send_object(replay *p)
     return KV_OK;
 }
 
+static int await_ack(replay *p)
+{
+    return kvi_timer_heap_set(&p->all->timers, p->all->replica->cluster, &p->timer,
+                              p->resend.due_ns);
+}
+
 static void begin_sending(replay *p)
 {
     kvi_deliveries *all = p->all;
@@ -170,7 +177,7 @@ static void begin_sending(replay *p)
         err = send_object(p);
     }
     if (!err)
-        err = kvi_heap_push(&all->timers, &p->timer, p->resend.due_ns);
+        err = await_ack(p);
     if (err)
         give_up(p, err);
 }
@@ -211,22 +218,21 @@ void kvi_deliveries_acked(kvi_deliveries *all, uint64_t from, const kvi_wire_app
         settle(p);
 }
 
-static void resend(replay *p)
+static void resend(kvi_heap_node *timer)
 {
-    kvi_deliveries *all = p->all;
-    const kvi_cluster *c = all->replica->cluster;
+    replay *p = KVI_CONTAINER_OF(timer, replay, timer);
+    const kvi_cluster *c = p->all->replica->cluster;
+    int err = KV_OK;
 
     if (!kvi_delivery_is_possible(c, p->owner)) {
         stop_waiting(p);
         end(p, KVI_DELIVERY_POSTPONED);
         return;
     }
-    if (kvi_retry_is_overdue(&p->resend, c, p->owner->node, p->id) &&
-        (p->resend.tries > KVI_HANDOFF_RESENDS || send_object(p))) {
+    if (kvi_retry_is_overdue(&p->resend, c, p->owner->node, p->id))
+        err = p->resend.tries > KVI_HANDOFF_RESENDS ? KV_EUNAVAILABLE : send_object(p);
+    if (err || await_ack(p))
         give_up(p, KV_EUNAVAILABLE);
-        return;
-    }
-    kvi_heap_change(&all->timers, &p->timer, p->resend.due_ns);
 }
 
 /* --- the beginning ---------------------------------------------------------------------------- */
@@ -332,9 +338,5 @@ void kvi_deliveries_deinit(kvi_deliveries *all)
 
 void kvi_deliveries_tick(kvi_deliveries *all)
 {
-    kvi_heap_node *first;
-
-    while ((first = kvi_heap_peek(&all->timers)) != NULL &&
-           first->key <= all->replica->cluster->now_ns)
-        resend(KVI_CONTAINER_OF(first, replay, timer));
+    kvi_timer_heap_tick(&all->timers, all->replica->cluster, resend);
 }

@@ -7,6 +7,7 @@
 
 #include "cluster/jobs/peer.h"
 #include "cluster/port/silence.h"
+#include "cluster/port/timer_heap.h"
 #include "system/base/error.h"
 
 void kvi_jobs_init(kvi_jobs *jobs)
@@ -77,12 +78,8 @@ KVI_FLATTEN int kvi_job_begin(kvi_jobs *jobs, kvi_job *job, const kvi_job_ops *o
 
 void kvi_job_set_timer(kvi_job *job, uint64_t at_ns)
 {
-    int err = KV_OK;
+    int err = kvi_timer_heap_set(&job->jobs->timers, job->cluster, &job->timer, at_ns);
 
-    if (kvi_heap_queued(&job->timer))
-        kvi_heap_change(&job->jobs->timers, &job->timer, at_ns);
-    else
-        err = kvi_heap_push(&job->jobs->timers, &job->timer, at_ns);
     KVI_ASSERT(!err && !kvi_list_empty(&job->link));
 }
 
@@ -246,17 +243,15 @@ static void call_done(kvi_jobs *jobs)
     }
 }
 
+static void run_due_job(kvi_heap_node *timer)
+{
+    timer->key = KVI_NEVER;
+    kvi_job_run(KVI_CONTAINER_OF(timer, kvi_job, timer));
+}
+
 void kvi_jobs_tick(kvi_jobs *jobs)
 {
-    kvi_heap_node *first;
-
-    while ((first = kvi_heap_peek(&jobs->timers)) && first->key <= jobs->cluster->now_ns) {
-        kvi_job *job = KVI_CONTAINER_OF(first, kvi_job, timer);
-
-        kvi_heap_remove(&jobs->timers, first);
-        first->key = KVI_NEVER;
-        job->ops->due(job);
-    }
+    kvi_timer_heap_tick(&jobs->timers, jobs->cluster, run_due_job);
     call_done(jobs);
 }
 

@@ -3,7 +3,7 @@
  *
  * A module defines a constant kvi_timer, and its owner adds that to a set. The module does not arm
  * its timer. Instead it computes the due time from its state, so the due time is never stale. A
- * module may have thousands of jobs. It orders them in a heap (base/heap.h), and reports the due
+ * module may have thousands of jobs. It orders them in a heap (timer_heap.h), and reports the due
  * time of the first job.
  *
  * 1. The timers of a set run in the order in which they were added.
