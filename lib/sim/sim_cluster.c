@@ -132,6 +132,7 @@ int kv_sim_new(const kv_sim_options *options, kv_sim **out)
     if (!sim)
         return kvi_error_set(KV_ENOMEM, "cannot allocate memory for a simulation");
     sim->mem = mem;
+    sim->seed = options->seed;
     sim->ring_bits = options->partitions_log2;
     sim->log = options->log;
     sim->log_user = options->user;

@@ -12,6 +12,9 @@
  *    bytes, and then for the latency. If a job neither reads nor syncs, the next job need not wait
  *    for the latency again. There is no page cache. Jobs that a blocking call runs itself do not
  *    wait.
+ * 5. A node *spins* if a timer is due after each iteration of its loop, although no request,
+ *    message or result of the disk has arrived. Its step would not end, or the simulation would
+ *    advance by only KVI_SIM_STEP_NS for each step. That is a bug, so the simulator aborts.
  */
 #ifndef KVI_SIM_CLUSTER_H
 #define KVI_SIM_CLUSTER_H
@@ -47,6 +50,7 @@ typedef struct kvi_sim_machine {
     uint64_t inspections;
     /* The last job was delayed by the disk's latency, but then did not use the disk. */
     bool latency_paid;
+    uint32_t spins; /* the consecutive iterations so far that only timers have caused (5) */
     kv *db;
     bool paused, stepping, lived;
     bool disk_paused; /* the executor's jobs do not run */
@@ -58,6 +62,7 @@ struct kv_sim {
     kvi_mem mem;
     kvi_sim_world world;
     kvi_sim_net net;
+    uint64_t seed;
     unsigned count;
     kvi_sim_machine *machines;
     uint8_t ring_bits;

@@ -4,6 +4,8 @@
  */
 #include <stdio.h>
 
+#include "api/store.h"
+#include "cluster/node/impl.h"
 #include "sim/sim_cluster.h"
 #include "system/base/check.h"
 #include "system/base/error.h"
@@ -70,6 +72,10 @@ void kvi_sim_machine_set_disk_speed(kvi_sim_machine *m, kvi_sim_disk_speed speed
 }
 
 /* --- events ------------------------------------------------------------------------------- */
+
+/* The iterations after which a node spins (sim_cluster.h, 5). Some work takes one iteration for
+ * each keyspace, or for each of a few thousand partitions. */
+#define SPINS_MAX 10000u
 
 static void rearm_jobs(kvi_sim_machine *m)
 {
@@ -152,6 +158,30 @@ static void step_store(kvi_sim_machine *m)
     (void)kv_step(m->db, 1);
     if (m->sim->workers > 0 && m->sim->world.ran == events)
         KVI_ASSERT(kvi_sim_machine_disk_uses(m) == uses);
+}
+
+/** Aborts if the node spins (sim_cluster.h, 5). A node steps its transport before each iteration of
+ *  its loop, both in kv_step() and in a blocking call. */
+static void check_progress(void *machine)
+{
+    kvi_sim_machine *m = machine;
+    kvi_node *n = m->db ? m->db->store->node : NULL;
+    char text[KVI_ERROR_DETAIL_MAX];
+
+    if (!n || n->any_posts || kvi_sim_endpoint_ready(m->endpoint) ||
+        kvi_storage_ready(&n->storage) || !kvi_node_has_work(n, false)) {
+        m->spins = 0;
+        return;
+    }
+    if (++m->spins < SPINS_MAX)
+        return;
+    (void)snprintf(
+        text, sizeof text,
+        "simulated machine %u spins at %llu ms of seed %llu: a timer is still due after %u "
+        "iterations of its loop, although nothing else has happened",
+        m->index, (unsigned long long)(m->sim->world.now_ns / KVI_MS_NS),
+        (unsigned long long)m->sim->seed, SPINS_MAX);
+    kvi_check_failed(text, __FILE__, __LINE__);
 }
 
 static void step(kvi_sim_event *event)
@@ -275,6 +305,7 @@ int kvi_sim_machine_init(kvi_sim_machine *m, kv_sim *sim, unsigned index)
     m->timer.fn = timer;
     m->endpoint = &sim->net.endpoints[index];
     m->endpoint->notify = notify;
+    m->endpoint->stepped = check_progress;
     m->endpoint->user = m;
     return KV_OK;
 }

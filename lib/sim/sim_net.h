@@ -73,6 +73,8 @@ typedef struct kvi_sim_endpoint {
     bool reports;       /* the transport reports failed sends; set before kvi_sim_net_transport() */
     /* Called when the endpoint's store has work, and should be stepped. */
     void (*notify)(void *user);
+    /* Called in each step of the transport, before it delivers messages. May be NULL. */
+    void (*stepped)(void *user);
     void *user;
 } kvi_sim_endpoint;
 

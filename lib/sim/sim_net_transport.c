@@ -200,6 +200,8 @@ static int net_step(void *self, uint64_t timeout_ns)
         kvi_sim_world_run(w, end, ready, e);
     }
     e->woken = false;
+    if (e->stepped)
+        e->stepped(e->user);
     if (!e->paused)
         deliver_all(e);
     return KV_OK;

@@ -32,6 +32,13 @@ int kvi_api_choose_node_layout(kvi_api_store *s, const kvi_api_settings *set)
     return refuse("kv_open");
 }
 
+/* The simulator refers to this function, but calls it only for a node. */
+bool kvi_node_has_work(kvi_node *n, bool was_busy)
+{
+    (void)n, (void)was_busy;
+    return false;
+}
+
 /* --- in place of api/placed/admin ------------------------------------------------------------- */
 
 int kv_wait_cluster(kv *db, const kv_op *op)
