@@ -336,7 +336,9 @@ static void step(kvi_iteration *it)
         run_asking(it);
     if (it->state == KVI_ITERATION_GETTING)
         run_getting(it);
-    if (it->state < KVI_ITERATION_GETTING)
+    /* After its deadline a page can still await the last answers of silent primaries. That wait
+     * sets its own timer. */
+    if (it->state < KVI_ITERATION_GETTING && it->job.cluster->now_ns < it->deadline_ns)
         kvi_job_wake(&it->job, it->deadline_ns);
     else if (it->state == KVI_ITERATION_ENDING && it->own_id == 0)
         end(it);

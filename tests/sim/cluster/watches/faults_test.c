@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "api/store.h"
+#include "cluster/jobs/peer.h"
 #include "cluster/node/impl.h"
 #include "sim/cluster/watches/watch_cluster.h"
 #include "sim/sim_cluster.h"
@@ -311,6 +312,39 @@ Test(watch_faults, a_listing_goes_on_after_a_value_that_is_too_large)
     watch_cluster_put(&w, 0, "{k}1", NULL);
     watch_cluster_expect(&w, watch, LATE_MS, ".");
     end(&w, watch);
+}
+
+/* The only primary that answers may lack writes. So the listing waits until the other nodes count
+ * as silent, and then asks the primaries a last time. Some deadlines fall into that last wait. */
+Test(watch_faults, a_listing_ends_if_its_deadline_comes_while_it_awaits_silent_primaries)
+{
+    unsigned values = 0;
+
+    for (uint32_t ms = 1500; ms <= 2000; ms += KVI_PEER_LAST_NS / KVI_MS_NS / 2) {
+        watch_cluster w = {.nodes = 5, .policy = {.r = 1, .w = 1}};
+        kv_watch *watch;
+        unsigned owner;
+        int err;
+
+        watch_cluster_begin(&w);
+        watch_cluster_put(&w, 0, "{k}1", "v");
+        watch_cluster_run(&w, 100);
+        owner = watch_cluster_owner(&w, "{k}");
+        watch_cluster_lose(&w, WATCH_ANY, owner, WATCH_LOSE_ALL); /* so it stays behind */
+        watch_cluster_lose(&w, w.client, WATCH_ANY, WATCH_LOSE_READS);
+        watch_cluster_lose(&w, w.client, owner, 0);
+        watch_cluster_fall_behind(&w, owner);
+        watch_cluster_set_timeout(&w, w.client, ms);
+        watch = watch_cluster_watch(w.space[w.client], "{k}", KV_WATCH_PREFIX);
+        err = kv_watch_next(watch, LATE_MS, &w.result);
+        if (err == KV_OK)
+            cr_assert_eq(w.result.event, KV_EVENT_VALUE);
+        else /* the deadline has come before that wait */
+            cr_assert(err == KV_EUNAVAILABLE && values == 0, "%u ms: %s", ms, kv_strerror(err));
+        values += err == KV_OK;
+        end(&w, watch);
+    }
+    cr_assert_gt(values, 0);
 }
 
 Test(watch_faults, a_value_that_returns_with_the_clock_is_reported_again)

@@ -6,7 +6,8 @@
 #include <stdio.h>
 
 #include "api/store.h"
-#include "cluster/node/node.h"
+#include "cluster/node/impl.h"
+#include "cluster/replica/answers/behind.h"
 #include "cluster/wire/envelope.h"
 #include "sim/sim_cluster.h"
 #include "support/sim_builder.h"
@@ -59,6 +60,16 @@ void watch_cluster_lose(watch_cluster *w, unsigned from, unsigned to, unsigned l
                 w->losses[i][k] = (uint8_t)losses;
 }
 
+void watch_cluster_set_timeout(watch_cluster *w, unsigned machine, uint32_t ms)
+{
+    w->db[machine]->store->timeout_ms = ms;
+}
+
+void watch_cluster_fall_behind(watch_cluster *w, unsigned machine)
+{
+    kvi_replica_note_absence(&w->db[machine]->store->node->cluster);
+}
+
 static void open_store(watch_cluster *w, unsigned machine)
 {
     const kvt_setup setup = {.nodes = w->nodes,
@@ -100,7 +111,7 @@ void watch_cluster_begin(watch_cluster *w)
     w->client = w->nodes;
     w->policy.size = sizeof w->policy;
     w->result = (kv_result)KV_RESULT_INIT;
-    w->sim = kvt_sim_new(1, w->nodes + 1, w->nodes > 8 ? 11 : 7);
+    w->sim = kvt_sim_new(w->seed ? w->seed : 1, w->nodes + 1, w->nodes > 8 ? 11 : 7);
     for (unsigned i = 0; i < w->nodes; i++)
         open_store(w, i);
     for (unsigned i = 0; !has_formed(w); i++) {

@@ -26,6 +26,7 @@ typedef struct watch_cluster {
     unsigned nodes;
     kv_policy policy; /* of the keyspace; size is set by watch_cluster_begin() */
     size_t memory;
+    uint64_t seed; /* of the simulation; 0: 1 */
     bool unlisted; /* the client has no address */
     bool unused;   /* it has had no request, so it does not serve yet */
     kv_merge_fn *merge;
@@ -51,6 +52,10 @@ static inline void watch_cluster_run(watch_cluster *w, uint64_t ms)
 
 /** Sets which envelopes are lost on the way between two machines: bits of enum watch_loss. */
 void watch_cluster_lose(watch_cluster *w, unsigned from, unsigned to, unsigned losses);
+/** Changes kv_options.timeout_ms of an open store. A watch keeps the timeout of its opening. */
+void watch_cluster_set_timeout(watch_cluster *w, unsigned machine, uint32_t ms);
+/** Makes a node report that it may lack writes, as after an absence (replica/answers/behind.h). */
+void watch_cluster_fall_behind(watch_cluster *w, unsigned machine);
 /** Returns the machine of the first primary of a key. */
 unsigned watch_cluster_owner(const watch_cluster *w, const char *key);
 
