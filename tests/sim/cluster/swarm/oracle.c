@@ -12,6 +12,7 @@
 #include "cluster/node/impl.h"
 #include "cluster/replica/stored/key.h"
 #include "cluster/vclock/context.h"
+#include "cluster/vclock/hlc.h"
 #include "system/base/check.h"
 
 void oracle_report(swarm_oracle *o, const char *format, ...)
@@ -52,6 +53,13 @@ bool oracle_covered(const swarm_oracle *o, unsigned key, const kvi_dot *dot, con
             return true;
     }
     return false;
+}
+
+const kvi_dot *oracle_dot_of(const swarm_oracle *o, const swarm_op *write)
+{
+    if (write->dot_known)
+        return &write->dot;
+    return o->cluster->plan->lww && write->made.count == 0 ? &write->least : NULL;
 }
 
 void oracle_open_context(swarm_oracle *o, unsigned key, kvi_slice context, kvi_vv *out)
@@ -163,6 +171,14 @@ void oracle_check_receipt(swarm_oracle *o, const swarm_receipt *r, const char *w
 
 /* --- requests --------------------------------------------------------------------------------- */
 
+/* Returns the lowest stamp that a machine can issue now; 0: it is down. */
+static uint64_t least_stamp_of(const swarm_machine *m)
+{
+    const kvi_node *n = m->db ? m->db->store->node : NULL;
+
+    return n && n->cluster.wall_ms > 0 ? (uint64_t)n->cluster.wall_ms << KVI_HLC_LOGICAL_BITS : 0;
+}
+
 swarm_op *oracle_begin(swarm_oracle *o, uint8_t call, unsigned key, unsigned machine,
                        const kv_op *options)
 {
@@ -183,6 +199,7 @@ swarm_op *oracle_begin(swarm_oracle *o, uint8_t call, unsigned key, unsigned mac
     op->begin_ns = kv_sim_now(o->cluster->sim);
     op->idle_ns = swarm_cluster_idle_ns(o->cluster, machine);
     op->downs = m->downs;
+    op->least.counter = least_stamp_of(m);
     op->has_given = options->context.len > 0;
     if (op->has_given)
         oracle_open_context(o, key, options->context, &op->given);
@@ -202,6 +219,8 @@ static void ended(swarm_oracle *o, swarm_op *op, int err)
     KVI_ASSERT(op->end_ns == 0 && o->open > 0);
     op->err = err;
     op->end_ns = kv_sim_now(o->cluster->sim);
+    op->least.counter =
+        kvi_min_u64(op->least.counter, least_stamp_of(&o->cluster->machines[op->machine]));
     oracle_set_quorums(o, op);
     o->open--;
     o->outcomes[-err < (int)SWARM_OUTCOMES ? -err : 0]++;
@@ -408,13 +427,14 @@ void oracle_end(swarm_oracle *o, swarm_op *op, int err, const kv_result *result)
         if (op->acks < op->w && op->made.count > 0)
             oracle_report(o, "acks: request %u of %s is KV_OK with %u of %u", op->id,
                           swarm_key_name(op->key), op->acks, op->w);
+        if (oracle_dot_of(o, op) == &op->least)
+            look_at_all(o, op->key); /* before a higher stamp replaces that of a batch */
         check_made(o, op);
         check_delete(o, op);
     }
     if (err == KV_OK || err == KV_EUNCERTAIN) {
-        swarm_receipt r = {op->key,     &op->made,     op->dot_known ? &op->dot : NULL,
-                           op->acks,    op->primaries, op->fallbacks,
-                           op->begin_ns};
+        swarm_receipt r = {op->key,       &op->made,     oracle_dot_of(o, op), op->acks,
+                           op->primaries, op->fallbacks, op->begin_ns};
 
         oracle_check_receipt(o, &r, err ? "an uncertain write" : "a write");
     }

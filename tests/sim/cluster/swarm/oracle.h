@@ -71,7 +71,10 @@
  *
  * Last-write-wins keyspaces: twice (a dot is a stamp), acks, refusal, read, live, the end and
  * spread, and also:
- *   durable  The final stamp is at least the highest acknowledged one.
+ *   durable  The final version, or a tombstone that was collected, has at least the stamp of each
+ *            acknowledged write. The answer to a batch has no context, so the oracle learns its
+ *            stamp from the messages, or from the engines at the answer. If a put appears in
+ *            neither, its stamp is at least the time of its origin's clock.
  *
  * One oracle per run. It keeps the text of the first violation, and counts the others.
  */
@@ -113,6 +116,8 @@ typedef struct swarm_op {
     bool dot_known;
     bool stored; /* its value was seen elsewhere than in the messages of its origin */
     kvi_dot dot; /* the latest one */
+    /* Last write wins: a lower bound of its stamp, by its machine's clock at its start and end. */
+    kvi_dot least;
 } swarm_op;
 
 /** The value that a dot stands for. */
@@ -216,6 +221,10 @@ void oracle_set_quorums(swarm_oracle *o, swarm_op *op);
 /** oracle_quorums.c: returns true if `later` must have read a primary that has the write. */
 bool oracle_overlaps(const swarm_oracle *o, const swarm_op *later, const swarm_op *write);
 
+/** Returns the dot that an object with the write must have seen, beside the context of the answer.
+ *  For a write whose stamp is unknown, that is `least`. NULL: there is none. */
+const kvi_dot *oracle_dot_of(const swarm_oracle *o, const swarm_op *write);
+
 /** Reports a violation. */
 void oracle_report(swarm_oracle *o, const char *format, ...) KVI_PRINTF(2, 3);
 
@@ -260,6 +269,10 @@ bool oracle_has(const swarm_oracle *o, unsigned key, const kvi_object *object, c
 /** oracle_collect.c: checks `buried` for a value that a read has found. since_ns: when the read
  *  began. */
 void oracle_check_buried(swarm_oracle *o, const swarm_op *put, uint64_t since_ns);
+
+/** oracle_final.c: returns true if the final object of a last-write-wins key satisfies `durable`
+ *  for an acknowledged write. */
+bool oracle_keeps_stamp(const swarm_oracle *o, const swarm_op *write, const kvi_object *object);
 
 /** Returns true if a request whose context covers the dot may have replaced it. Unless `applied` is
  *  NULL, a put counts only if `applied` covers it, or if a collection allows replicas to forget it.

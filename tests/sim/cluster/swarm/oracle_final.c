@@ -29,25 +29,30 @@ static bool is_sibling(const kvi_object *object, const kvi_dot *dot)
 
 /* --- the properties `durable` and `replaced` -------------------------------------------------- */
 
+bool oracle_keeps_stamp(const swarm_oracle *o, const swarm_op *write, const kvi_object *object)
+{
+    const kvi_dot *stamp = oracle_dot_of(o, write);
+
+    return oracle_has(o, write->key, object, &write->made) &&
+           (!stamp || oracle_has_dot(o, write->key, object, stamp));
+}
+
 static void check_acknowledged(swarm_oracle *o, const swarm_op *op, const kvi_object *object)
 {
-    bool contexts = swarm_class_of(op->key) == SWARM_CONTEXTS;
+    bool contexts = swarm_class_of(op->key) == SWARM_CONTEXTS, lww = o->cluster->plan->lww;
     bool forgotten = op->dot_known && oracle_may_forget(o, op->key, &op->dot);
     const char *name = swarm_key_name(op->key);
 
     o->cluster->judged[SWARM_COUNT_FINAL_WRITES] += !forgotten;
-    if (!oracle_has(o, op->key, object, &op->made)) {
+    if (lww ? !oracle_keeps_stamp(o, op, object) : !oracle_has(o, op->key, object, &op->made)) {
         oracle_report(o,
                       "durable: request %u of %s was acknowledged (%u primaries, %u fallbacks), "
                       "and its replicas know nothing of it",
                       op->id, name, op->primaries, op->fallbacks);
         return;
     }
-    /* With last write wins, the stamps decide, and not the order of the calls. So a put whose stamp
-     * is unknown may have lost to any version, also to a tombstone that was collected since. */
-    if (object->lww ||
-        (o->cluster->plan->lww && !op->dot_known && o->collected[op->key].dead.count > 0))
-        return;
+    if (lww)
+        return; /* the stamps decide, and not the order of the calls */
     if (op->call == KV_REQUEST_PUT && !forgotten) {
         /* The next write may have replaced it before any client saw it. */
         if (op->dot_known ? !kvi_vv_covers(&object->seen, &op->dot) : !has_rival(o, op))

@@ -32,3 +32,23 @@ Test(swarm_oracle, put_that_is_not_in_the_final_object_counts_only_if_it_was_col
     cr_assert(oracle_covered(&o, 0, &value, &final));
     cr_assert_not(oracle_covered(&o, 0, &later, &final));
 }
+
+/* The key has no object in the end, and one of its tombstones was collected. */
+Test(swarm_oracle, last_write_wins_put_loses_only_to_a_tombstone_with_a_higher_stamp)
+{
+    static swarm_plan plan = {.lww = true};
+    static swarm_cluster cluster = {.plan = &plan};
+    static swarm_oracle o = {.cluster = &cluster};
+    static kvi_dot tombstone = {{2, 0}, 5};
+    const kvi_object none = {0};
+
+    o.collected[0].dead = vector_of(&tombstone);
+    for (uint64_t time = 4; time <= 6; time += 2) {
+        kvi_dot stamp = {{1, 0}, time};
+        const swarm_op puts[] = {
+            {.made = vector_of(&stamp)}, {.dot_known = true, .dot = stamp}, {.least = stamp}};
+
+        for (unsigned i = 0; i < sizeof puts / sizeof *puts; i++)
+            cr_assert_eq(oracle_keeps_stamp(&o, &puts[i], &none), time < 5, "put %u", i);
+    }
+}
