@@ -25,7 +25,8 @@
  *            time in which the machine was paused or blocked.
  *   the end  All primaries hold the same bytes, and there are no hints.
  *   spread   If no machine went down and no disk was full, the primaries are equal without read or
- *            anti-entropy: a write continues until each has it, acknowledged or not.
+ *            anti-entropy: a write continues until each has it, acknowledged or not. The exception
+ *            is an unacknowledged write that ends while all disks hang (oracle_final.c).
  *
  * Keys of SWARM_CONTEXTS are written and deleted only with the context of an earlier call. So the
  * oracle knows which requests each write replaces: those whose dots its context covers.
@@ -125,6 +126,7 @@ typedef struct swarm_content {
     kvi_dot dot;
     uint32_t id;  /* of the request; 0: a tombstone */
     bool dropped; /* its origin has sent the request with another dot since */
+    bool unkept;  /* all disks hung when its origin last sent it, so no node could keep a hint */
 } swarm_content;
 
 typedef struct swarm_contents {
@@ -231,7 +233,7 @@ void oracle_report(swarm_oracle *o, const char *format, ...) KVI_PRINTF(2, 3);
 /** oracle_learn.c: learns all dots of an object. Returns false if the object cannot be decoded.
  *  */
 bool oracle_learn(swarm_oracle *o, unsigned key, kvi_slice encoded);
-/** oracle_learn.c: the same for an object that the origin of a write sends. */
+/** oracle_learn.c: the same for an object that the origin of a write sends now. */
 void oracle_learn_sent(swarm_oracle *o, unsigned key, kvi_slice encoded);
 /** oracle_learn.c: returns what a dot stands for. NULL: the dot was never seen. */
 swarm_content *oracle_content(const swarm_oracle *o, unsigned key, const kvi_dot *dot);

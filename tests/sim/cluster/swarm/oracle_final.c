@@ -122,32 +122,50 @@ static void check_state(swarm_oracle *o, unsigned key, const kvi_object *object)
 
 /* --- replicas --------------------------------------------------------------------------------- */
 
-/* Counts the versions of `from` that `at` has not seen. */
-static unsigned count_lacking(const swarm_oracle *o, unsigned key, const kvi_object *from,
-                              const kvi_object *at)
-{
-    unsigned lacking = 0;
+typedef struct lacking {
+    unsigned unkept, others;
+} lacking;
 
-    for (uint32_t i = 0; i < from->count; i++)
-        lacking += !oracle_has_dot(o, key, at, &from->siblings[i].dot);
-    return lacking;
+/* Counts the versions of `from` that `at` has not seen. */
+static void count_lacking(const swarm_oracle *o, unsigned key, const kvi_object *from,
+                          const kvi_object *at, lacking *count)
+{
+    for (uint32_t i = 0; i < from->count; i++) {
+        const kvi_sibling *s = &from->siblings[i];
+        const swarm_content *c = oracle_content(o, key, &s->dot);
+
+        if (!oracle_has_dot(o, key, at, &s->dot))
+            ++*(c && c->unkept ? &count->unkept : &count->others);
+    }
 }
 
 /* Returns true if two different objects differ only by what a collection has removed from one of
- * them. */
-static bool differ_by_collection(swarm_oracle *o, unsigned key, kvi_slice first, kvi_slice second)
+ * them, or by writes for which no node could keep a hint. The schedule of such a write is:
+ *
+ * 1. A primary accepts the write, and queues it for its disk.
+ * 2. The disks of all machines hang. So the other primary refuses each transmission, and no node
+ *    can store a hint for it.
+ * 3. The origin answers KV_EUNCERTAIN. It gives up later, because its memory is limited, and the
+ *    disks may hang for any time.
+ * 4. The disks recover, and the first primary stores the write.
+ *
+ * Only anti-entropy can then bring the write to the other primary. check_acknowledged_at() accepts
+ * this for no acknowledged write. */
+static bool may_differ(swarm_oracle *o, unsigned key, kvi_slice first, kvi_slice second)
 {
-    unsigned lacking = 0;
+    lacking count = {0};
     kvi_object a, b;
 
     kvi_object_init(&a, &o->cluster->mem);
     kvi_object_init(&b, &o->cluster->mem);
     if ((first.len == 0 || kvi_object_decode(&a, first) == KV_OK) &&
-        (second.len == 0 || kvi_object_decode(&b, second) == KV_OK))
-        lacking = count_lacking(o, key, &a, &b) + count_lacking(o, key, &b, &a);
+        (second.len == 0 || kvi_object_decode(&b, second) == KV_OK)) {
+        count_lacking(o, key, &a, &b, &count);
+        count_lacking(o, key, &b, &a, &count);
+    }
     kvi_object_deinit(&a);
     kvi_object_deinit(&b);
-    return lacking == 0 && o->collected[key].dead.count > 0;
+    return count.others == 0 && (count.unkept > 0 || o->collected[key].dead.count > 0);
 }
 
 static bool lacks_write(const swarm_oracle *o, const swarm_op *op, const kvi_object *object)
@@ -195,8 +213,7 @@ static void check_key(swarm_oracle *o, unsigned key, bool state)
             (void)!kvi_buf_set(&first, o->look.data, o->look.len);
         if (kvi_slice_eq(kvi_buf_slice(&first), kvi_buf_slice(&o->look)))
             continue;
-        rests =
-            !state && differ_by_collection(o, key, kvi_buf_slice(&first), kvi_buf_slice(&o->look));
+        rests = !state && may_differ(o, key, kvi_buf_slice(&first), kvi_buf_slice(&o->look));
         if (!rests)
             oracle_report(o, "%s: the primaries of %s, machines %u and %u, differ",
                           state ? "the end" : "spread", swarm_key_name(key), machines[0],

@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "api/store.h"
+#include "cluster/node/impl.h"
 #include "sim/cluster/swarm/oracle.h"
 #include "system/base/check.h"
 #include "system/base/hash.h"
@@ -199,9 +201,28 @@ bool oracle_learn(swarm_oracle *o, unsigned key, kvi_slice encoded)
     return learn(o, key, encoded, true);
 }
 
+static bool all_disks_hang(const swarm_cluster *c)
+{
+    for (const swarm_machine *m = c->machines; m < c->machines + c->plan->machines; m++)
+        if (!m->db || !m->db->store->node || !kvi_cluster_is_stalled(&m->db->store->node->cluster))
+            return false;
+    return true;
+}
+
 void oracle_learn_sent(swarm_oracle *o, unsigned key, kvi_slice encoded)
 {
-    (void)learn(o, key, encoded, false);
+    kvi_object object;
+
+    if (!learn(o, key, encoded, false))
+        return;
+    kvi_object_init(&object, &o->cluster->mem);
+    if (kvi_object_decode(&object, encoded) == KV_OK && object.count == 1) {
+        swarm_content *c = oracle_content(o, key, &object.siblings[0].dot);
+
+        if (c)
+            c->unkept = all_disks_hang(o->cluster);
+    }
+    kvi_object_deinit(&object);
 }
 
 bool oracle_look(swarm_oracle *o, unsigned machine, unsigned key)
