@@ -3,7 +3,7 @@
  * that loses a tenth of all messages and delays the others at random. They agree on the members
  * within 3 log2(n) + 10 rounds after a join, after deaths and after returns. A node that sleeps
  * declares no other node dead. A network partition heals, and the nodes that return from it spread
- * no false deaths. The bytes that a node sends are bounded.
+ * no false deaths, and no false suspicions. The bytes that a node sends are bounded.
  *
  * SEED: the first seed. SEEDS / 500 runs of the small networks (sim/scale.h). NODES: the size of
  * the network in which nodes have neighbours.
@@ -150,15 +150,17 @@ static void partition(uint32_t count, uint64_t seed)
 
 /* A minority is cut off for ever longer times, in which it declares the others dead. It may also
  * sleep before it returns, so that these verdicts are still to be sent. */
-static void returning(uint32_t count, uint32_t minority, uint64_t seed)
+static void return_often(uint32_t count, uint32_t minority, uint32_t loss_ppm, uint64_t seed)
 {
+    uint32_t shortest = (loss_ppm > 0 ? 10 : 2) + (uint32_t)(seed % 4);
     gossip_net net;
 
     gossip_net_init(&net, count, false, seed);
+    net.loss_ppm = loss_ppm;
     must_agree(&net, 0, seed, "join");
     run(&net, SETTLE_ROUNDS);
     net.false_verdicts = 0;
-    for (uint32_t rounds = 10 + (uint32_t)(seed % 4); rounds < PARTITION_ROUNDS; rounds *= 2) {
+    for (uint32_t rounds = shortest; rounds<PARTITION_ROUNDS; rounds *= loss_ppm> 0 ? 2 : 4) {
         for (uint32_t i = 0; i < minority; i++)
             gossip_net_cut(&net, i, 1);
         run(&net, rounds);
@@ -174,6 +176,13 @@ static void returning(uint32_t count, uint32_t minority, uint64_t seed)
         must_be_just(&net, seed, "return from a minority");
     }
     gossip_net_deinit(&net);
+}
+
+/* Only without lost messages is every suspicion of a healthy node false. */
+static void returning(uint32_t count, uint32_t minority, uint64_t seed)
+{
+    return_often(count, minority, GOSSIP_LOSS_PPM, seed);
+    return_often(count, minority, 0, seed);
 }
 
 #define EACH_SEED(seed)                                                               \

@@ -48,7 +48,7 @@ static void port_send(void *user, uint64_t node, const char *address, kvi_slice 
     cr_assert(body.len <= KVI_GOSSIP_MESSAGE_DEFAULT, "a message of %zu bytes", body.len);
     cr_assert(node == 0 || node == to->id, "a message to another's address");
     from->bytes += body.len;
-    if (kvi_rng_below(&net->rng, 1000000) < GOSSIP_LOSS_PPM || from->side != to->side)
+    if (kvi_rng_below(&net->rng, 1000000) < net->loss_ppm || from->side != to->side)
         return;
     e = calloc(1, sizeof *e + body.len);
     cr_assert(e != NULL);
@@ -74,9 +74,10 @@ static void port_changed(void *user, uint64_t node, enum kvi_gossip_state state)
 {
     gossip_node *judge = user;
     gossip_net *net = judge->net;
+    bool accuses = state == KVI_GOSSIP_DEAD || (state == KVI_GOSSIP_SUSPECT && net->loss_ppm == 0);
     gossip_node *accused;
 
-    if (state != KVI_GOSSIP_DEAD || judge->side != 0 || judge->misled_ns > net->now_ns)
+    if (!accuses || judge->side != 0 || judge->misled_ns > net->now_ns)
         return;
     accused = node_of(net, node);
     if (!accused->g || accused->side != judge->side || accused->excused_ns > net->now_ns)
@@ -190,6 +191,7 @@ void gossip_net_init(gossip_net *net, uint32_t count, bool by_seed, uint64_t see
     cr_assert(net->nodes != NULL);
     net->count = count;
     net->by_seed = by_seed;
+    net->loss_ppm = GOSSIP_LOSS_PPM;
     net->now_ns = GOSSIP_ROUND_NS;
     net->round_ends_ns = net->now_ns + GOSSIP_ROUND_NS;
     for (uint32_t i = 0; i < count; i++) {

@@ -11,6 +11,7 @@
  * 4. A verdict is false if a node believes that another one is DEAD that was neither down, nor
  *    asleep, nor cut off for a while. The delay is needed because news of a correct verdict still
  *    spreads. A node that was cut off lately may hold such a belief, but no other may adopt it.
+ *    If no message is lost, the same holds for a suspicion.
  * 5. If more than 64 nodes know all addresses, each has 32 neighbours, as in a ring of that size.
  * One thread.
  */
@@ -53,6 +54,7 @@ struct gossip_net {
     kvi_heap timers, events;
     gossip_node *nodes;
     uint32_t count;
+    uint32_t loss_ppm; /* GOSSIP_LOSS_PPM, unless the test changes it */
     uint64_t now_ns;
     uint64_t round_ends_ns;
     /* Bytes of all nodes in the last round; most bytes of one node in any round. */
