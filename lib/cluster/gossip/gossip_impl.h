@@ -7,6 +7,7 @@
  *   neighbours.c  the neighbours and wards of a node in a large cluster
  *   receive.c     incoming messages
  *   merge.c       merges records, starts and ends suspicions
+ *   checks.c      checks the reports that a member has failed
  *   send.c        outgoing messages: their limit, and the records that each carries
  */
 #ifndef KVI_GOSSIP_GOSSIP_IMPL_H
@@ -19,6 +20,10 @@
  *  RELAYS_MAX pings for other nodes at a time. */
 #define KVI_GOSSIP_RELAYS     3u
 #define KVI_GOSSIP_RELAYS_MAX 16u
+
+/** At most this many reports are checked at a time. A further report is ignored, as is one that
+ *  arrives when half of the period's messages are used. Digests bring it again. */
+#define KVI_GOSSIP_CHECKS_MAX 16u
 
 /** Upper bound of the local health multiplier. */
 #define KVI_GOSSIP_HEALTH_MAX           4u
@@ -90,8 +95,8 @@
  *  as wards. Further ones wait their turn in the regular probing order. */
 #define KVI_GOSSIP_WARDS_MAX 8u
 
-/** In a large cluster, a node sends a member's change of state at once, ahead of its regular
- *  messages, at most this many times per period. */
+/** A node sends a suspicion, and in a large cluster any change of a member's state, at once, ahead
+ *  of its regular messages. It does so at most this many times per period. */
 #define KVI_GOSSIP_PERIOD_PUSHES 3u
 
 /** In a large cluster, a node sends coarser digests after this many calm periods. A period is calm
@@ -113,6 +118,15 @@ typedef struct kvi_gossip_relay {
     uint64_t due_ns;
     uint32_t for_seq, seq;
 } kvi_gossip_relay;
+
+/** A report that a member has failed, while this node waits for that member's answer. */
+typedef struct kvi_gossip_check {
+    uint64_t node, by;
+    uint64_t began_ns, due_ns;
+    enum kvi_gossip_state state; /* the reported one */
+    /* An unanswered ping confirms even a reported death. Otherwise it only starts a suspicion. */
+    bool final;
+} kvi_gossip_check;
 
 typedef struct kvi_gossip_probe {
     uint64_t node; /* 0: no probe is running */
@@ -167,6 +181,8 @@ struct kvi_gossip {
     kvi_gossip_probe probe;
     kvi_gossip_relay relays[KVI_GOSSIP_RELAYS_MAX];
     uint32_t relays_end; /* the relays from this index on are free */
+    kvi_gossip_check checks[KVI_GOSSIP_CHECKS_MAX];
+    uint32_t check_count;
     char *seeds[KVI_GOSSIP_SEEDS_MAX];
     uint32_t seed_count;
     uint8_t *out; /* a buffer of message_max bytes */
@@ -206,6 +222,19 @@ kvi_gossip_slot *kvi_gossip_next_neighbour(kvi_gossip *g, kvi_gossip_slot *any);
 /** Pings the live wards (neighbours that are pinged in every period), except the probe's target. */
 void kvi_gossip_ping_wards(kvi_gossip *g, const kvi_gossip_port *port);
 
+/* ---- checks.c ---- */
+
+/** Begins to check a report against the member of s, unless a check of it runs already.
+ *  `report` needs no node and no times. */
+void kvi_gossip_begin_check(kvi_gossip *g, kvi_gossip_slot *s, kvi_gossip_check report,
+                            const kvi_gossip_port *port);
+
+/** Ends the check of a member, if there is one, and drops the report. */
+void kvi_gossip_cancel_check(kvi_gossip *g, uint64_t node);
+
+/** Removes a check that has timed out, and copies it to *out. Returns false if there is none. */
+bool kvi_gossip_take_due_check(kvi_gossip *g, kvi_gossip_check *out);
+
 /* ---- merge.c ---- */
 
 /** The result of merging a record. */
@@ -216,11 +245,10 @@ enum kvi_gossip_merge_result {
     KVI_GOSSIP_MERGE_IGNORED, /* the record is about this node itself, or cannot be stored */
 };
 
-/** Merges a record into the table. second_hand: the record comes from a comparison of digests, and
- *  may be old. If such a record reports a member as dead, the member only becomes suspected, even
- *  if this node does not ping it. */
+/** Merges a record of the message m into the table. */
 enum kvi_gossip_merge_result kvi_gossip_merge(kvi_gossip *g, const kvi_gossip_record *r,
-                                              bool second_hand, const kvi_gossip_port *port);
+                                              const kvi_gossip_message *m,
+                                              const kvi_gossip_port *port);
 
 /** Starts a suspicion of this member, or confirms it. */
 void kvi_gossip_suspect_slot(kvi_gossip *g, kvi_gossip_slot *s, const kvi_gossip_port *port);
@@ -245,6 +273,8 @@ typedef struct kvi_gossip_outgoing {
     /* A request for missing records; such requests are limited only by
      * KVI_GOSSIP_PERIOD_FETCHES. */
     bool fetch;
+    /* A report against the receiver, which the message carries as a suspicion; or NULL. */
+    const kvi_gossip_check *report;
     /** A message with another node's digest, or NULL. A digest has one hash sum for each group of
      *  members. The outgoing message carries this node's records of the groups whose sums
      *  differ. */

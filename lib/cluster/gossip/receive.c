@@ -206,7 +206,6 @@ static bool lacks(const kvi_gossip *g, uint64_t node)
 static bool learn_all(kvi_gossip *g, const kvi_gossip_message *m, const kvi_gossip_port *port)
 {
     const uint8_t *at = m->records;
-    bool second_hand = m->kind == KVI_GOSSIP_SYNC_ANSWER || m->kind == KVI_GOSSIP_TELL;
     bool fresh = false;
     kvi_gossip_record record;
 
@@ -215,7 +214,7 @@ static bool learn_all(kvi_gossip *g, const kvi_gossip_message *m, const kvi_goss
 
         kvi_gossip_next_record(m, &at, &record);
         lacked = lacks(g, record.node);
-        if (kvi_gossip_merge(g, &record, second_hand, port) != KVI_GOSSIP_MERGE_ACCEPTED || !lacked)
+        if (kvi_gossip_merge(g, &record, m, port) != KVI_GOSSIP_MERGE_ACCEPTED || !lacked)
             continue;
         fresh = true;
         /* Other nodes have this record already, so send it only once, at the lowest priority. */
@@ -239,7 +238,7 @@ static bool learn_all(kvi_gossip *g, const kvi_gossip_message *m, const kvi_goss
 static kvi_gossip_slot *learn_sender(kvi_gossip *g, const kvi_gossip_message *m,
                                      const kvi_gossip_port *port)
 {
-    enum kvi_gossip_merge_result learnt = kvi_gossip_merge(g, &m->sender, false, port);
+    enum kvi_gossip_merge_result learnt = kvi_gossip_merge(g, &m->sender, m, port);
     kvi_gossip_slot *s = kvi_gossip_table_find(&g->table, m->sender.node);
 
     if (!s)

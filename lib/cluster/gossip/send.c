@@ -142,6 +142,13 @@ static void write_records(kvi_gossip *g, kvi_gossip_writer *w, kvi_gossip_slot *
 
         s->behind = !kvi_gossip_write_record(w, &r);
     }
+    if (letter->report) {
+        kvi_gossip_record r = record_of(s);
+
+        r.state = KVI_GOSSIP_SUSPECT;
+        r.by = letter->report->by;
+        (void)kvi_gossip_write_record(w, &r); /* it fits, as the message has no digest */
+    }
     if (letter->differ)
         write_differing(g, w, letter->differ);
     write_queued(g, w);

@@ -27,6 +27,7 @@ void kvi_gossip_set_time(kvi_gossip *g, uint64_t now_ns)
     /* While this node was suspended, it may have missed the answers to its probes. */
     kvi_gossip_restart_suspicions(g);
     g->probe.node = 0;
+    g->check_count = 0;
     memset(g->relays, 0, sizeof g->relays);
     g->tick_ns = now_ns;
     be_worse(g, 1);
@@ -323,6 +324,7 @@ void kvi_gossip_tick(kvi_gossip *g, uint64_t now_ns, const kvi_gossip_port *port
 {
     kvi_gossip_set_time(g, now_ns);
     give_up_relays(g, port);
+    kvi_gossip_end_checks(g, now_ns, port);
     if (indirect_pending(g) && g->now_ns >= g->probe.indirect_ns)
         probe_again(g, port);
     if (g->urgent)
@@ -343,6 +345,7 @@ uint64_t kvi_gossip_deadline(const kvi_gossip *g)
 {
     uint64_t due = g->urgent ? g->now_ns : g->tick_ns;
 
+    due = kvi_min_u64(due, kvi_gossip_checks_deadline(g));
     if (indirect_pending(g))
         due = kvi_min_u64(due, g->probe.indirect_ns);
     for (uint32_t i = 0; i < g->relays_end; i++) {

@@ -167,6 +167,7 @@ static void start_all_and_stop_the_last(void)
     for (unsigned i = NODES; i < NODES + 2; i++) { /* as if its connections were reset */
         kvi_node *n = machines[i]->store->node;
 
+        kvi_timers_invalidate(&n->cluster);
         kvi_gossip_suspect(n->local.gossip, n->cluster.now_ns, last, n->local.gossip_port);
     }
 }

@@ -98,7 +98,7 @@ Test(gossip_neighbours, only_they_get_messages)
     net *n = settled();
 
     n->down[DISTANT] = true;
-    hear(n, DISTANT, KVI_GOSSIP_DEAD);
+    hear(n, DISTANT, KVI_GOSSIP_SUSPECT);
     hear(n, DISTANT, KVI_GOSSIP_DEAD);
     cr_assert_eq(state_of(n, DISTANT), KVI_GOSSIP_SUSPECT, "it had no time to refute");
     run(n, KVI_GOSSIP_SUSPICION_PERIODS);
