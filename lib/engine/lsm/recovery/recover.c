@@ -343,6 +343,11 @@ static bool is_as_closed(const kvi_manifest_state *state, const kvi_lsm_replay *
            replay->last_log == state->closed.newest_log && !replay->last_log_continued;
 }
 
+bool kvi_lsm_has_crashed(const kvi_lsm *l)
+{
+    return l->crashed;
+}
+
 /** A file that is named like a log but has no valid header may be a destroyed log (own_files.h, 3).
  *  If the directory has such a file, this checks that no write is missing. */
 static int check_ambiguous(kvi_lsm *l, const kvi_manifest_state *state,
@@ -380,8 +385,10 @@ static int recover_from(kvi_lsm *l, const kvi_manifest_state *state, const kvi_d
 
     if (r == KV_OK)
         r = kvi_lsm_replay_run(&replay);
-    if (r == KV_OK)
+    if (r == KV_OK) {
+        l->crashed = replay.last_seq > 0 && !is_as_closed(state, &replay);
         r = check_ambiguous(l, state, &replay);
+    }
     if (r == KV_OK)
         r = check_last_seq(l, state, &replay);
     if (r == KV_OK)
