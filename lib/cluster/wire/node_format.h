@@ -114,6 +114,23 @@ KVI_WIRE_CODEC kvi_wire_code_receipt(kvi_wire_io io, kvi_wire_receipt *m)
     return NULL;
 }
 
+/** A step of the poll for hints (replica/answers/hint_poll.h). A replica asks, and the answer says
+ *  that the member keeps no hints. A member revokes that, and the answer confirms the
+ *  revocation. */
+typedef struct kvi_wire_hint_poll {
+    uint64_t id; /* the answer repeats it */
+    bool revokes;
+    bool answer;
+} kvi_wire_hint_poll;
+
+KVI_WIRE_CODEC kvi_wire_code_hint_poll(kvi_wire_io io, kvi_wire_hint_poll *m)
+{
+    kvi_wire_u64(io, &m->id);
+    kvi_wire_bool(io, &m->revokes);
+    kvi_wire_bool(io, &m->answer);
+    return NULL;
+}
+
 /** Identifies a client. Each envelope from a client begins with this message. */
 typedef struct kvi_wire_session {
     kvi_slice address; /* the client's own address */
