@@ -5,7 +5,7 @@
  *
  * Origins replace a silent primary sooner than gossip suspects it. A node can tell such a short
  * suspension from an idle time only by a timer that is late. So a node that can be replaced wakes
- * up at least every AWAKE_NS.
+ * up at least every AWAKE_NS. These wakeups also drive its poll for hints.
  *
  * Runs on the owner thread.
  */
@@ -43,6 +43,7 @@ static void stay_awake(void *module)
     kvi_node *n = module;
 
     n->awake_ns = can_be_replaced(&n->cluster) ? n->cluster.now_ns + AWAKE_NS : UINT64_MAX;
+    kvi_hint_poll_step(&n->replication->hint_poll, n->awake_ns != UINT64_MAX);
 }
 
 const kvi_timer kvi_node_awake_timer = {.due_ns = awake_due_ns, .run = stay_awake, .follows = true};

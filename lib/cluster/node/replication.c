@@ -24,6 +24,7 @@ static void add_timers(kvi_replication *r)
     kvi_timers_init(t, r->replica.cluster);
     kvi_timers_add(t, &kvi_hints_timer, &r->replica);
     kvi_timers_add(t, &kvi_handoff_timer, &r->handoff);
+    kvi_timers_add(t, &kvi_hint_poll_timer, &r->hint_poll);
     kvi_timers_add(t, &kvi_trees_timer, &r->trees);
     kvi_timers_add(t, &kvi_orphans_timer, &r->orphans);
     kvi_timers_add(t, &kvi_purge_timer, &r->purge);
@@ -63,6 +64,7 @@ int kvi_replication_new(const kvi_replication_config *config, kvi_replication **
     kvi_gc_init(&r->gc, &r->replica, !config->collects);
     r->gc.garbage.index = kvi_trees_transient_index(&r->trees);
     kvi_handoff_init(&r->handoff, &r->replica);
+    kvi_hint_poll_init(&r->hint_poll, &r->replica);
     kvi_relay_init(&r->relay, &r->replica, &r->exchange);
     kvi_incoming_init(&r->incoming, &r->replica, &r->exchange, &r->relay);
     kvi_donor_floors_init(&r->donor_floors, &r->replica, false);
@@ -100,6 +102,7 @@ void kvi_replication_free(kvi_replication *r)
     kvi_orphans_deinit(&r->orphans);
     kvi_purge_deinit(&r->purge);
     kvi_trees_deinit(&r->trees);
+    kvi_hint_poll_deinit(&r->hint_poll);
     kvi_handoff_deinit(&r->handoff);
     kvi_replica_deinit(&r->replica);
     kvi_mem_free(mem, r);

@@ -19,12 +19,14 @@
 #include "cluster/rebalance/orphans.h"
 #include "cluster/rebalance/purge.h"
 #include "cluster/rebalance/volume.h"
+#include "cluster/replica/answers/hint_poll.h"
 #include "cluster/tombstones/gc.h"
 #include "system/base/budget.h"
 
 typedef struct kvi_replication {
     kvi_replica replica;
     kvi_handoff handoff;
+    kvi_hint_poll hint_poll;
     kvi_trees trees;
     kvi_exchanges exchange;
     kvi_gc gc;

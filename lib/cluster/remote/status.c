@@ -4,6 +4,7 @@
 #include "cluster/remote/status.h"
 
 #include "cluster/peers/features.h"
+#include "cluster/replica/answers/behind.h"
 #include "engine/lsm/disk_space.h"
 #include "engine/lsm/engine.h"
 #include "system/base/bytes.h"
@@ -127,7 +128,7 @@ void kvi_status_fill(const kvi_local *local, const kvi_storage *storage,
     numbers[KVI_WIRE_STATUS_FORKED] = c->now_ns < local->forked_until_ns ? local->forked_node : 0;
     (void)kvi_features_list_too_old(local, &numbers[KVI_WIRE_STATUS_TOO_OLD], KVI_WIRE_TOO_OLD_MAX);
     numbers[KVI_WIRE_STATUS_BEHIND] = c->status == KVI_STATUS_BEHIND;
-    numbers[KVI_WIRE_STATUS_WAS_AWAY] = c->now_ns < c->behind_until_ns;
+    numbers[KVI_WIRE_STATUS_WAS_AWAY] = kvi_replica_awaits_hints(c, c->now_ns);
     numbers[KVI_WIRE_STATUS_MEETS] = c->status == KVI_STATUS_MEETING;
     numbers[KVI_WIRE_STATUS_ENCRYPTED] = stats->encrypted;
     numbers[KVI_WIRE_STATUS_LAST_COMMIT] = stats->last_commit;

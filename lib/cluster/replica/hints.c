@@ -45,7 +45,7 @@ uint64_t kvi_hints_kept_for(const kvi_hints *h, uint64_t node)
     return o ? o->count : 0;
 }
 
-static int find_or_make(kvi_hints *h, uint64_t node, kvi_hint_owner **out)
+int kvi_hints_add_owner(kvi_hints *h, uint64_t node, kvi_hint_owner **out)
 {
     kvi_hint_owner *o = kvi_map_find(&h->owners, node);
 
@@ -60,6 +60,7 @@ static int find_or_make(kvi_hints *h, uint64_t node, kvi_hint_owner **out)
         o->handoff = h->handoff;
         o->oldest_ms = INT64_MAX;
         o->judged = true;
+        kvi_list_init(&o->promise.held);
         kvi_pager_init(&o->pager, h->mem);
     }
     *out = o;
@@ -98,7 +99,7 @@ int kvi_hints_admit(kvi_hints *h, uint64_t owner, int64_t count, int64_t bytes)
             "no more hints fit: this node keeps %llu hints of %llu bytes for other nodes already",
             (unsigned long long)h->count, (unsigned long long)h->bytes);
     }
-    err = find_or_make(h, owner, &o);
+    err = kvi_hints_add_owner(h, owner, &o);
     if (err)
         return err;
     add(h, o, count, bytes);
@@ -121,7 +122,7 @@ void kvi_hints_subtract(kvi_hints *h, uint64_t owner, int64_t count, int64_t byt
 int kvi_hints_add_stored(kvi_hints *h, uint64_t owner, int64_t made_ms, uint64_t bytes)
 {
     kvi_hint_owner *o = NULL;
-    int err = find_or_make(h, owner, &o);
+    int err = kvi_hints_add_owner(h, owner, &o);
 
     if (err)
         return err;

@@ -33,6 +33,15 @@ typedef struct kvi_hint_owner {
     int64_t oldest_ms; /* no hint is older than this; wall clock */
     uint64_t moved_ns; /* when `count` last fell, or rose from 0 */
 
+    /* This node's word to `node` that it keeps no hints (answers/hint_poll.c). */
+    struct {
+        bool given;        /* in this session; otherwise an earlier session may have given it */
+        uint64_t until_ns; /* `node` may rely on it until then */
+        kvi_list held;     /* the acknowledgements that wait for its revocation (kvi_held_ack) */
+        uint64_t id, give_up_ns;
+        kvi_retry resend;
+    } promise;
+
     /* The following fields are private to lib/cluster/handoff. They belong to the scan that
      * delivers the hints to `node`. */
     struct kvi_handoff *handoff;
@@ -63,6 +72,12 @@ typedef struct kvi_hints {
 
     kvi_map owners; /* node -> kvi_hint_owner */
     uint64_t count, bytes;
+
+    /* Not 0 while this node may have lost hints or acknowledged writes: the earliest time at which
+     * anti-entropy has replaced them (answers/hint_poll.h, 4). */
+    uint64_t lost_until_ns;
+    uint64_t inherited_until_ns; /* members may rely on an earlier session's promises until then */
+    uint32_t revocations;        /* the owners with held acknowledgements */
 
     /* The state of the scan that counts the hints after a start. */
     bool counted, counting;
@@ -107,6 +122,8 @@ void kvi_hints_subtract(kvi_hints *h, uint64_t owner, int64_t count, int64_t byt
 int kvi_hints_add_stored(kvi_hints *h, uint64_t owner, int64_t made_ms, uint64_t bytes)
     KVI_NODISCARD;
 
+/** Like kvi_hints_owner(), but adds the entry if there is none. KV_ENOMEM. */
+int kvi_hints_add_owner(kvi_hints *h, uint64_t node, kvi_hint_owner **out) KVI_NODISCARD;
 /** Returns the counts of the hints for a node, or NULL if no hint was ever kept for it. */
 kvi_hint_owner *kvi_hints_owner(const kvi_hints *h, uint64_t node);
 /** Returns the number of hints kept for `node`, or for all nodes if `node` is 0. */

@@ -16,7 +16,7 @@
 
 typedef struct read_job {
     kvi_replica *replica;
-    uint64_t from, id, generation;
+    uint64_t from, id, generation, began_ns;
     uint32_t space;
     uint64_t token;
     bool digest;
@@ -122,7 +122,7 @@ static void read_done(kvi_store_read *read)
     } else if (!err && found.len == 0) {
         err = kvi_error_set(KV_ECORRUPT, "an object in the store is empty");
     }
-    if (!err && kvi_replica_is_behind(job->replica->cluster, job->space))
+    if (!err && kvi_replica_is_behind(job->replica->cluster, job->space, job->began_ns))
         warn_reader(job);
     answer_read(job->replica, job->from, job->id, err, job->digest, job->generation,
                 (kvi_wire_tail){shared, found},
@@ -156,6 +156,7 @@ static int begin_read(kvi_replica *r, uint64_t from, const kvi_wire_read *m)
     job->from = from;
     job->id = m->id;
     job->generation = kvi_generations_own(&r->generations, m->token);
+    job->began_ns = r->cluster->now_ns;
     job->space = m->space;
     job->token = m->token;
     job->digest = (m->flags & KVI_WIRE_READ_DIGEST) != 0;

@@ -19,9 +19,11 @@
  * 6. Ring changes do not wait for clients. So this node does not acknowledge a client's objects if
  *    it has adopted another ring document since they arrived. A new owner may have fetched the key
  *    before the objects were written.
+ * 7. The acknowledgement of a hint may have to wait until its owner knows of it (hint_poll.h).
  */
 #include "cluster/port/story.h"
 #include "cluster/replica/answers/behind.h"
+#include "cluster/replica/answers/hint_poll.h"
 #include "cluster/replica/replica.h"
 #include "cluster/replica/stored/key.h"
 #include "cluster/vclock/hlc.h"
@@ -66,6 +68,7 @@ typedef struct apply_job {
      * Of several such items, it is the one with the newest stored timestamp. */
     uint32_t newer;
     uint64_t newer_stamp; /* the stored timestamp of the item at index `newer` */
+    kvi_held_ack held;
     kvi_update update;
     apply_object incoming[]; /* one for each item */
 } apply_job;
@@ -185,9 +188,9 @@ static void apply_written(kvi_update *u)
     ((apply_job *)u->user)->written = true;
 }
 
-static void apply_done(kvi_update *u, int err)
+static void finish(apply_job *job, int err)
 {
-    apply_job *job = u->user;
+    kvi_update *u = &job->update;
     kvi_replica *r = job->replica;
     const kvi_cluster *c = r->cluster;
     uint8_t reached = !c->logged ? KV_MEMORY : u->durability == KV_DISK ? KV_DISK : KV_OS;
@@ -214,6 +217,26 @@ static void apply_done(kvi_update *u, int err)
                   err ? kvi_error_name(err) : "");
     answer(r, job->from, job->id, err, reached, newer);
     free_apply_job(job);
+}
+
+static void release(kvi_held_ack *held, bool answers)
+{
+    apply_job *job = KVI_CONTAINER_OF(held, apply_job, held);
+
+    if (answers)
+        finish(job, KV_OK);
+    else
+        free_apply_job(job);
+}
+
+static void apply_done(kvi_update *u, int err)
+{
+    apply_job *job = u->user;
+
+    job->held.release = release;
+    if (KVI_LIKELY(!u->hint_for) || err ||
+        !kvi_hint_poll_holds(job->replica, u->hint_for, &job->held))
+        finish(job, err);
 }
 
 /* --- receiving ------------------------------------------------------------------------------- */

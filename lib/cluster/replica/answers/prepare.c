@@ -25,7 +25,7 @@
 
 typedef struct prepare_job {
     kvi_replica *replica;
-    uint64_t from;
+    uint64_t from, began_ns;
     kvi_wire_prepare ask; /* its slices point into `bytes` */
     kvi_wire_prepared answer;
     kvi_dot dot; /* the write's version id; its counter is 0 until this replica issues it */
@@ -136,7 +136,7 @@ static void send_answer(prepare_job *job)
     /* A node that is no longer a primary may have deleted the objects, so its empty answer proves
      * nothing. */
     m.u.prepared.behind =
-        kvi_replica_is_behind(c, first->space) ||
+        kvi_replica_is_behind(c, first->space, job->began_ns) ||
         (job->answer.objects.count == 0 && !kvi_cluster_holds(c, first->space, job->ask.token));
     m.u.prepared.flags = job->ask.flags;
     m.u.prepared.session_id = c->session_id;
@@ -224,6 +224,7 @@ static prepare_job *new_job(kvi_replica *r, uint64_t from, const kvi_wire_prepar
     r->jobs++;
     job->replica = r;
     job->from = from;
+    job->began_ns = r->cluster->now_ns;
     job->ask = *m;
     job->ask.keys.bytes.data = memcpy(job->bytes, m->keys.bytes.data, keys);
     if (m->context.len > 0)

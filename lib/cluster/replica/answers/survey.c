@@ -399,7 +399,7 @@ void kvi_survey_begin(kvi_survey *s)
     kvi_run_reader_init(&s->runs, s->replica->mem);
     s->answer.incomplete = has_flag(s, KVI_WIRE_SURVEY_REGISTERS)
                                ? c->restored
-                               : kvi_replica_is_behind(c, s->ask.space);
+                               : kvi_replica_is_behind(c, s->ask.space, c->now_ns);
     s->scan = (kvi_store_scan){.from = kvi_buf_slice(&s->from),
                                .to = kvi_buf_slice(&s->to),
                                .limit = 1,

@@ -236,7 +236,8 @@ static void end_fork(const history *h)
         cr_assert(health.problems & KV_HEALTH_FORK, "seed %llu: %s", h->seed, health.why);
         stop(i);
     }
-    /* Until then a restarted primary refuses a get whose other primaries are all stopped. */
+    /* The stopped members have never answered the restarted ones, and may keep hints for them. So
+     * until then a restarted primary refuses a get whose other primaries are all stopped. */
     kv_sim_run(sim, KVI_BEHIND_NS);
 }
 
