@@ -308,12 +308,20 @@ static void make_way(kvi_turn *t)
             end_slow_gets(t, kvi_turn_first(t, i));
 }
 
+/* Sets when t's request is refused. That time is never brought forward. A member that returns looks
+ * like congestion, for which admission keeps more time in reserve. That would refuse the requests
+ * that have waited for this member, just when they can begin. */
+static void set_limit(kvi_turn *t)
+{
+    t->limit_ns = kvi_max_u64(t->limit_ns, kvi_admission_limit_ns(t->job.jobs, t->request));
+}
+
 /* Returns when a waiting request must be checked again, unless the requests before it end
  * sooner. */
 static uint64_t next_ns(const kvi_turn *t)
 {
     uint64_t now_ns = t->job.cluster->now_ns, patient_ns = t->entered_ns + kvi_turn_patience_ns(t);
-    uint64_t next = kvi_admission_limit_ns(t->job.jobs, t->request);
+    uint64_t next = t->limit_ns;
     uint64_t poll_ns = allowance_ns(t, now_ns, kvi_turn_patience_ns(t)) / 4 + 1;
 
     if (t->blocker && now_ns < patient_ns)
@@ -332,9 +340,12 @@ static void due(kvi_job *job)
     if (t->replacer && !job->canceled)
         return;
     kvi_turn_pass_pages(t);
-    if (job->cluster->now_ns >= kvi_admission_limit_ns(job->jobs, r) && is_advancing(t))
+    set_limit(t);
+    if (job->cluster->now_ns >= t->limit_ns && is_advancing(t)) {
         r->begun_ns = job->cluster->now_ns;
-    err = kvi_admission_refusal(job, r);
+        set_limit(t);
+    }
+    err = kvi_admission_refusal(job, r, t->limit_ns);
     if (err) {
         end_wait(t);
         kvi_request_finish(o->turns.jobs, r, err);

@@ -50,6 +50,7 @@ struct kvi_turn {
     kvi_turn *blocker;  /* the earlier turn that this one waits for because of a range, or NULL */
     kvi_turn *replacer; /* the later put that is being sent in place of this one, or NULL */
     uint64_t entered_ns, started_ns; /* started_ns is valid if `started` is set */
+    uint64_t limit_ns;               /* the request is refused if it still waits then */
     /* Number of keys on which the request still waits, plus 1 if `blocker` is set. */
     uint32_t obstacles;
     uint32_t space;
