@@ -11,10 +11,12 @@
 #include "system/base/error.h"
 
 /* How often a blocking call checks whether undelivered results have reached their memory limit. */
-#define POLL_NS            (25 * KVI_MS_NS)
-/* A waiting write cancels the slow gets ahead of it, once it has waited this many eighths of its
+#define POLL_NS             (25 * KVI_MS_NS)
+/* The slow requests before a waiting one give way once it has waited this many eighths of its
  * timeout. */
-#define GIVE_WAY_PATIENCES 3u
+#define GIVE_WAY_PATIENCES  3u
+#define HALVINGS_MAX        6u /* of the time that such a request is allowed */
+#define DEFAULT_PATIENCE_NS (KV_TIMEOUT_DEFAULT_MS * KVI_MS_NS / KVI_TURN_PATIENCE_PART)
 
 void kvi_key_order_init(kvi_key_order *o, kvi_jobs *jobs, void (*begin)(kvi_jobs *, kvi_request *))
 {
@@ -158,12 +160,14 @@ static void request_done(kvi_request *r)
 
     if (KVI_UNLIKELY(t->gives_way) && r->err == KV_ECANCELED) {
         r->err = KV_EUNAVAILABLE;
-        (void)snprintf(
-            r->detail, sizeof r->detail, "%s",
-            "too few replicas have answered before a later write of the key had to begin");
+        (void)snprintf(r->detail, sizeof r->detail, "%s",
+                       "too few replicas have answered before a later call on the key had to "
+                       "begin; nothing was written");
     }
-    t->unanswered = r->err == KV_EUNAVAILABLE || r->err == KV_EUNCERTAIN ||
-                    (r->err == KV_EBUSY && o->hurried != t);
+    /* A range delete is uncertain if only its last step has failed. */
+    t->answered = r->err != KV_EUNAVAILABLE && r->err != KV_ECANCELED &&
+                  (r->err != KV_EUNCERTAIN || t->is_range) &&
+                  (r->err != KV_EBUSY || o->hurried == t);
     end_replaced(t);
     r->done = r->ordered.done;
     if (o->hurried == t)
@@ -216,7 +220,8 @@ static kvi_turn *last_put(kvi_turn *first)
         kvi_list_push_back(&last->replaced, &t->wait_link);
     }
     last->request->begun_ns = first->request->begun_ns;
-    last->follows_unanswered = first->follows_unanswered;
+    last->progress_ns = first->progress_ns;
+    last->given_way = first->given_way;
     last->places->granted = true;
     last->obstacles = 0;
     return last;
@@ -243,96 +248,89 @@ static void start(kvi_turn *t)
         o->begin(o->turns.jobs, r);
 }
 
-/* Returns true if the requests before t are being answered promptly, so that t's timeout may
- * restart. If a request has begun only because an earlier one timed out or was slow, that does not
- * count as progress yet. Each step of a range delete has a timeout of its own, so a running range
- * delete always counts as progress. */
-static bool is_advancing(kvi_turn *t)
+/* Returns when the requests before t last advanced; `head` is the first of them. Each step of a
+ * range delete has a timeout of its own, so a running one advances unless it may give way. */
+static uint64_t progress_ns(const kvi_turn *t, const kvi_turn *head)
 {
-    const kvi_cluster *c = t->job.cluster;
-    const kvi_turn *head = kvi_turn_head(t);
-
-    if (!kvi_cluster_serves(c) || head->follows_unanswered)
-        return false;
-    return !head->started || (head->is_range && head->writes) ||
-           c->now_ns - head->started_ns < kvi_turn_patience_ns(t);
-}
-
-static uint64_t give_way_ns(const kvi_turn *t)
-{
-    const kvi_cluster *c = t->job.cluster;
-
-    return t->writes && !t->is_range && kvi_cluster_serves(c) && !kvi_cluster_is_strong(c, t->space)
-               ? t->entered_ns + GIVE_WAY_PATIENCES * kvi_turn_patience_ns(t)
-               : KVI_NEVER;
-}
-
-/* Returns how long a get that begins at begin_ns may keep t's write waiting. The limit is normally
- * most_ns. If a get was already canceled while this write waited, the limit is at most half of the
- * write's remaining time. */
-static uint64_t allowance_ns(const kvi_turn *t, uint64_t begin_ns, uint64_t most_ns)
-{
-    uint64_t limit_ns = kvi_admission_limit_ns(t->job.jobs, t->request);
-
-    if (order_of(t)->gave_way_ns <= t->entered_ns || begin_ns >= limit_ns)
-        return most_ns;
-    return kvi_min_u64(most_ns, kvi_max_u64((limit_ns - begin_ns) / 2, KVI_MS_NS));
-}
-
-/* Cancels the slow gets that t's write waits for, starting with `get`. Gets that still wait for
- * admission are spared. */
-KVI_COLD static void end_slow_gets(kvi_turn *t, kvi_turn *get)
-{
-    uint64_t now_ns = t->job.cluster->now_ns;
-
-    for (; get && get->started && get->request && get->request->call == KVI_REQUEST_GET;
-         get = kvi_turn_next(get)) {
-        uint64_t most_ns = kvi_max_u64(kvi_turn_patience_ns(t), kvi_turn_patience_ns(get));
-        const kvi_lane_place *place = &get->request->place;
-        kvi_job *job = get->request->state;
-
-        if (job && !job->canceled && place->lane &&
-            now_ns - place->entered_ns >= allowance_ns(t, place->entered_ns, most_ns)) {
-            get->gives_way = job->canceled = true;
-            order_of(t)->gave_way_ns = now_ns;
-            kvi_job_wake(job, now_ns);
-        }
-    }
-}
-
-static void make_way(kvi_turn *t)
-{
-    end_slow_gets(t, kvi_turn_head(t));
-    for (uint32_t i = 0; t->count > 1 && i < t->count; i++)
-        if (!t->places[i].granted)
-            end_slow_gets(t, kvi_turn_first(t, i));
+    if (!head->started || !head->is_range || !head->writes)
+        return kvi_max_u64(t->progress_ns, head->progress_ns);
+    return head->request->asking_ns ? head->request->asking_ns : t->job.cluster->now_ns;
 }
 
 /* Sets when t's request is refused. That time is never brought forward. A member that returns looks
  * like congestion, for which admission keeps more time in reserve. That would refuse the requests
  * that have waited for this member, just when they can begin. */
-static void set_limit(kvi_turn *t)
+static void set_limit(kvi_turn *t, const kvi_turn *head)
 {
-    t->limit_ns = kvi_max_u64(t->limit_ns, kvi_admission_limit_ns(t->job.jobs, t->request));
+    const kvi_request *r = t->request;
+
+    t->limit_ns = kvi_max_u64(t->limit_ns, kvi_admission_limit_ns(t->job.jobs, r));
+    if (head->given_way > 0 && !kvi_cluster_has_queue(t->job.cluster))
+        t->limit_ns = kvi_max_u64(
+            t->limit_ns,
+            r->begun_ns + kvi_min_u64(r->timeout_ns - kvi_turn_patience_ns(t), KVI_NEVER / 2));
+}
+
+static uint64_t give_way_ns(const kvi_turn *t)
+{
+    return t->entered_ns + GIVE_WAY_PATIENCES * kvi_turn_patience_ns(t);
+}
+
+/* Returns how long the running request of `earlier` may keep t waiting. If t has a short timeout,
+ * that does not make the earlier request slow. */
+static uint64_t allowance_ns(const kvi_turn *t, const kvi_turn *earlier)
+{
+    uint64_t own_ns = earlier->request ? kvi_turn_patience_ns(earlier) : 0;
+    uint64_t most_ns =
+        kvi_max_u64(kvi_turn_patience_ns(t), kvi_min_u64(own_ns, DEFAULT_PATIENCE_NS));
+
+    return kvi_min_u64(most_ns, (most_ns >> kvi_min_u64(earlier->given_way, HALVINGS_MAX)) +
+                                    2 * t->job.cluster->load.distance_ns);
+}
+
+/* Cancels the slow requests that t waits for: that of `earlier`, and the gets beside it. */
+KVI_COLD static void end_slow(kvi_turn *t, kvi_turn *earlier)
+{
+    uint64_t now_ns = t->job.cluster->now_ns;
+
+    for (; earlier && earlier->started && earlier->request;
+         earlier = earlier->writes || earlier->is_range ? NULL : kvi_turn_next(earlier)) {
+        const kvi_request *r = earlier->request;
+        uint64_t since_ns = kvi_max_u64(r->asking_ns, t->job.jobs->unserved_until_ns);
+        kvi_job *job = r->state;
+
+        if (job && !job->canceled && r->asking_ns &&
+            now_ns >= since_ns + allowance_ns(t, earlier)) {
+            earlier->gives_way = job->canceled = true;
+            kvi_job_wake(job, now_ns);
+        }
+    }
+}
+
+static void make_way(kvi_turn *t, kvi_turn *head)
+{
+    end_slow(t, head);
+    for (uint32_t i = 0; t->count > 1 && i < t->count; i++)
+        if (!t->places[i].granted)
+            end_slow(t, kvi_turn_first(t, i));
 }
 
 /* Returns when a waiting request must be checked again, unless the requests before it end
  * sooner. */
-static uint64_t next_ns(const kvi_turn *t)
+static uint64_t next_ns(const kvi_turn *t, const kvi_turn *head)
 {
     uint64_t now_ns = t->job.cluster->now_ns, patient_ns = t->entered_ns + kvi_turn_patience_ns(t);
-    uint64_t next = t->limit_ns;
-    uint64_t poll_ns = allowance_ns(t, now_ns, kvi_turn_patience_ns(t)) / 4 + 1;
+    uint64_t next = kvi_min_u64(
+        t->limit_ns, kvi_max_u64(give_way_ns(t), now_ns + allowance_ns(t, head) / 4 + 1));
 
     if (t->blocker && now_ns < patient_ns)
         next = kvi_min_u64(next, patient_ns);
-    next = kvi_min_u64(next, kvi_max_u64(give_way_ns(t), now_ns + poll_ns));
     return kvi_turn_is_blocking(t) ? kvi_min_u64(next, now_ns + POLL_NS) : next;
 }
 
 static void due(kvi_job *job)
 {
-    kvi_turn *t = KVI_CONTAINER_OF(job, kvi_turn, job);
+    kvi_turn *t = KVI_CONTAINER_OF(job, kvi_turn, job), *head;
     kvi_key_order *o = order_of(t);
     kvi_request *r = t->request;
     int err;
@@ -340,10 +338,11 @@ static void due(kvi_job *job)
     if (t->replacer && !job->canceled)
         return;
     kvi_turn_pass_pages(t);
-    set_limit(t);
-    if (job->cluster->now_ns >= t->limit_ns && is_advancing(t)) {
-        r->begun_ns = job->cluster->now_ns;
-        set_limit(t);
+    head = kvi_turn_head(t);
+    set_limit(t, head);
+    if (job->cluster->now_ns >= t->limit_ns && kvi_cluster_serves(job->cluster)) {
+        r->begun_ns = kvi_max_u64(r->begun_ns, progress_ns(t, head));
+        set_limit(t, head);
     }
     err = kvi_admission_refusal(job, r, t->limit_ns);
     if (err) {
@@ -353,8 +352,8 @@ static void due(kvi_job *job)
         start(last_put(t));
     } else {
         if (job->cluster->now_ns >= give_way_ns(t))
-            make_way(t);
-        kvi_job_wake(job, next_ns(t));
+            make_way(t, head);
+        kvi_job_wake(job, next_ns(t, head));
     }
     if (!kvi_list_empty(&o->blocked))
         hurry_one(o);

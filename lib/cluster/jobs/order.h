@@ -10,10 +10,10 @@
  *    reached the proposer. In other keyspaces, only the last of several waiting puts without a
  *    context is sent. It *replaces* the others, which take effect immediately before it.
  * 3. The wait counts towards the timeout, and fails when too little of the timeout is left, like a
- *    wait for admission (admission.h). But if the earlier requests are still being answered
- *    promptly at that point, the timeout begins again. So the calls of a program do not fail on a
- *    healthy cluster only because they depend on each other. No timeout begins again behind
- *    requests that time out, or while the cluster serves no requests.
+ *    wait for admission (admission.h). But at that point the timeout counts from the last prompt
+ *    answer to one of the earlier requests. So the calls of a program do not fail on a healthy
+ *    cluster only because they depend on each other. No timeout begins again behind requests that
+ *    time out, or while the cluster serves no requests.
  * 4. A blocking call may keep its thread from consuming results. So the requests that it waits for
  *    run one at a time even if the memory for results is full, until that memory is *exhausted*,
  *    which is at twice its limit. A cluster has no snapshots, so a further read cannot keep its
@@ -21,9 +21,12 @@
  *    with KV_EBUSY. A write still runs, but gets KV_EBUSY in place of the current value.
  * 5. A submitted request that is alone, or a get among gets, cannot be in another one's way. It
  *    stays *unlisted*, and gets its turn only when a request arrives that may have to wait for it.
- * 6. Outside strong keyspaces, fallback replicas take a write even while gets lack replicas. So if
- *    a write would time out behind such gets, the gets fail with KV_EUNAVAILABLE instead. More gets
- *    may follow, so each further get is allowed at most half of the time that the write has left.
+ * 6. Requests need different replicas: fallback replicas take a put while reads lack their
+ *    primaries. So a slow request that has written nothing (kvi_request.asking_ns) *gives way*
+ *    before a later one would be refused: it fails with KV_EUNAVAILABLE. More such requests may
+ *    follow, so each is allowed half the time of the last one, and those behind them may wait for
+ *    most of their timeouts. A write that was sent cannot give way, because it may still take
+ *    effect.
  *
  * The functions never block, and run on the node's owner thread.
  */
@@ -43,7 +46,6 @@ typedef struct kvi_key_order {
     kvi_list blocked;
     /* NULL, or points to the number of bytes that results of submitted requests may still take. */
     const _Atomic ptrdiff_t *result_space;
-    uint64_t gave_way_ns; /* when a slow get was last canceled so that a write could run */
     /* The one request that may run although the memory for results is full. */
     const kvi_turn *hurried;
     /* Undelivered results had reached twice their memory limit, so the request `hurried` must

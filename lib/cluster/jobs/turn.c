@@ -7,15 +7,23 @@
 
 typedef kvi_turn_place place;
 
-static bool was_slow_for(const kvi_turn *t, const kvi_turn *obstacle)
+/* Tells `next` what has become of t, which ends, and of the requests before t. */
+static void hand_on(const kvi_turn *t, kvi_turn *next)
 {
-    return t->waiting && obstacle->started && obstacle->request && !obstacle->is_range &&
-           t->job.cluster->now_ns - obstacle->started_ns >= kvi_turn_patience_ns(t);
+    uint64_t now_ns = t->all->jobs->cluster->now_ns;
+    bool is_prompt = t->answered && t->started &&
+                     (t->is_range || now_ns - t->started_ns < kvi_turn_patience_ns(next));
+    uint32_t given_way = t->given_way + (t->gives_way && !next->started);
+
+    next->progress_ns = is_prompt ? now_ns : kvi_max_u64(next->progress_ns, t->progress_ns);
+    if (given_way > next->given_way && (t->writes || !t->answered))
+        next->given_way = given_way;
+    if (t->gives_way && next->waiting)
+        kvi_job_wake(&next->job, now_ns);
 }
 
-static void remove_obstacle(kvi_turn *t, const kvi_turn *obstacle)
+static void remove_obstacle(kvi_turn *t)
 {
-    t->follows_unanswered |= obstacle->unanswered || was_slow_for(t, obstacle);
     if (--t->obstacles == 0 && t->waiting)
         kvi_job_wake(&t->job, t->job.cluster->now_ns);
 }
@@ -49,7 +57,7 @@ static void grant_from(const kvi_turn *earlier, place *p)
 {
     for (; p && !p->granted && may_grant(earlier->all, p); p = next_place(earlier->all, p)) {
         p->granted = true;
-        remove_obstacle(p->key.owner, earlier);
+        remove_obstacle(p->key.owner);
     }
 }
 
@@ -142,7 +150,7 @@ static void pass_blocker(kvi_turn *t)
     t->blocker = NULL;
     kvi_list_remove(&t->wait_link);
     if (!depend(t, passed))
-        remove_obstacle(t, passed);
+        remove_obstacle(t);
 }
 
 void kvi_turn_pass_pages(kvi_turn *t)
@@ -226,11 +234,17 @@ void kvi_turn_leave(kvi_turn *t)
         place *next = p->key.link.next != &p->key.link ? next_place(all, p) : NULL;
 
         (void)kvi_key_queue_leave(&all->keys, &p->key);
-        if (next)
-            grant_from(t, next);
+        if (!next)
+            continue;
+        hand_on(t, next->key.owner);
+        grant_from(t, next);
     }
-    while (!kvi_list_empty(&t->dependents))
-        pass_blocker(KVI_LIST_FIRST(&t->dependents, kvi_turn, wait_link));
+    while (!kvi_list_empty(&t->dependents)) {
+        kvi_turn *next = KVI_LIST_FIRST(&t->dependents, kvi_turn, wait_link);
+
+        hand_on(t, next);
+        pass_blocker(next);
+    }
     if (t->blocker)
         kvi_list_remove(&t->wait_link);
     kvi_list_remove(&t->link);

@@ -10,6 +10,8 @@
  *    timeout. Otherwise one partition without a quorum would stop all writes of a keyspace that is
  *    being scanned.
  * 3. The job of a waiting turn becomes due when the turn's last obstacle has gone.
+ * 4. A turn that ends hands on to the next ones what has become of the requests so far. So the
+ *    first turn of a chain tells all waiting ones whether the chain advances.
  *
  * The functions never block, and run on the node's owner thread.
  */
@@ -51,16 +53,18 @@ struct kvi_turn {
     kvi_turn *replacer; /* the later put that is being sent in place of this one, or NULL */
     uint64_t entered_ns, started_ns; /* started_ns is valid if `started` is set */
     uint64_t limit_ns;               /* the request is refused if it still waits then */
+    uint64_t progress_ns; /* when a request before this one was last answered promptly, or 0 */
     /* Number of keys on which the request still waits, plus 1 if `blocker` is set. */
     uint32_t obstacles;
     uint32_t space;
     kvi_slice prefix; /* the key prefix of a scan or range delete */
     bool writes, is_range, is_barrier, waiting, started;
-    bool proposed;   /* the write, to a strong keyspace, has been handed to the Paxos proposer */
-    bool unanswered; /* the request has ended without an answer of the cluster */
-    bool follows_unanswered; /* a request that this one waited for got no answer, or a late one */
-    bool alone;              /* a later put that was sent in place of this one has failed */
-    bool gives_way;          /* this get was canceled, so that a later write can go on */
+    bool proposed;  /* the write, to a strong keyspace, has been handed to the Paxos proposer */
+    bool answered;  /* the request has ended with an answer of the cluster */
+    bool alone;     /* a later put that was sent in place of this one has failed */
+    bool gives_way; /* the request was canceled, so that a later one can go on */
+    /* How many requests before this one have given way in turn, since a read was answered. */
+    uint32_t given_way;
     uint32_t count;
     kvi_turn_place places[];
 };

@@ -202,6 +202,7 @@ static void stop_reading(range_delete *d)
     kvi_list *readers = &kvi_coordinator_of(&d->job)->range_readers, *at;
 
     d->state = DELETING;
+    d->request->asking_ns = 0;
     if (!d->large)
         return;
     kvi_list_remove(&d->link);
@@ -331,6 +332,7 @@ static void run_waiting(range_delete *d)
 {
     if (!d->large || place_of(d) < READERS) {
         d->state = READING;
+        d->request->asking_ns = d->written ? 0 : d->job.cluster->now_ns;
         if (d->page.scan.after_is_position && !d->asked_last)
             read_last(d);
         else

@@ -101,7 +101,9 @@ int kvi_get_begin(kvi_coordinator *c, kvi_request *request)
     kvi_job *job = NULL;
     int err = kvi_reader_begin(c, &ask, &job);
 
-    if (!err)
-        request->state = job;
-    return err;
+    if (err)
+        return err;
+    request->state = job;
+    request->asking_ns = request->begun_ns;
+    return KV_OK;
 }

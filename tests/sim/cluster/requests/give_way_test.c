@@ -1,6 +1,6 @@
 /*
- * A put that is submitted behind a get of its key. The get gives way only if the put would
- * otherwise be refused (jobs/order.h, 6).
+ * A put that is submitted behind calls on its key that lack their replicas. These give way, but
+ * only if the put would otherwise be refused (jobs/order.h, 6).
  */
 #include <criterion/criterion.h>
 #include <kv_sim.h>
@@ -10,11 +10,13 @@
 #include "support/sim_builder.h"
 #include "system/base/base.h"
 
-#define NODES  5u
-#define CLIENT NODES
-#define MS     KVI_MS_NS
+#define NODES   5u
+#define CLIENT  NODES
+#define MS      KVI_MS_NS
+#define KEY     "{tag}key"
+#define KEY_LEN (sizeof KEY - 1)
 
-enum { PENDING = 1, PAIRS_MAX = 3 };
+enum { PENDING = 1, PAIRS_MAX = 3, CHAIN = 40 };
 
 static kv_sim *sim;
 static kv *db[NODES + 1];
@@ -25,7 +27,7 @@ static void begin(void)
 
     sim = kvt_sim_new(kvt_env_u64("SEED", 1), NODES + 1, 7);
     kvt_sim_form(sim, setup, db, NODES + 1, 10000 * MS);
-    OK(kv_put(db[CLIENT], "key", 3, "old", 3, NULL, NULL));
+    OK(kv_put(db[CLIENT], KEY, KEY_LEN, "old", 3, NULL, NULL));
     kv_sim_run(sim, 1000 * MS);
 }
 
@@ -42,7 +44,7 @@ static void pause_two_primaries(int paused)
     if (paused) {
         for (size_t i = 0; i < count; i++)
             replicas[i] = (kv_replica)KV_REPLICA_INIT;
-        OK(kv_explain(db[CLIENT], "key", 3, NULL, replicas, &count));
+        OK(kv_explain(db[CLIENT], KEY, KEY_LEN, NULL, replicas, &count));
     }
     for (size_t i = 0; i < 2; i++)
         kv_sim_pause(sim, (unsigned)(replicas[i].address[1] - '0'), paused);
@@ -61,7 +63,7 @@ static int gets_before_puts(unsigned ms, unsigned pairs)
 {
     kv_op primaries = KV_OP_INIT;
     const kv_request get = {
-        .size = sizeof get, .call = KV_REQUEST_GET, .key = {"key", 3}, .op = &primaries};
+        .size = sizeof get, .call = KV_REQUEST_GET, .key = {KEY, KEY_LEN}, .op = &primaries};
     const kv_request put = {
         .size = sizeof put, .call = KV_REQUEST_PUT, .key = get.key, .value = {"new", 3}};
     int gets[PAIRS_MAX], puts[PAIRS_MAX];
@@ -94,4 +96,62 @@ Test(give_way, several_gets_share_the_time_of_a_put, .init = begin, .fini = end)
 Test(give_way, a_get_that_is_only_slow_keeps_its_turn, .init = begin, .fini = end)
 {
     cr_assert_eq(gets_before_puts(1000, 1), KV_OK);
+}
+
+/* Submits `count` calls that need two of the primaries, and then a put. KV_REQUEST_BATCH stands for
+ * a range delete. */
+static void check_chain(uint8_t call, unsigned count, uint32_t timeout_ms)
+{
+    const kv_op op = {.size = sizeof op, .flags = KV_PRIMARIES_ONLY, .timeout_ms = timeout_ms};
+    const kv_range range = {.size = sizeof range, .prefix = {KEY, KEY_LEN}};
+    const kv_request put = {
+        .size = sizeof put, .call = KV_REQUEST_PUT, .key = range.prefix, .value = {"new", 3}};
+    int outcomes[CHAIN], outcome = PENDING;
+    kv_result r = KV_RESULT_INIT;
+
+    pause_two_primaries(1);
+    for (unsigned i = 0; i < count; i++) {
+        kv_request q = {.size = sizeof q, .call = call, .op = &op};
+
+        if (call == KV_REQUEST_BATCH) {
+            OK(kv_batch_new(db[CLIENT], &q.batch));
+            OK(kv_batch_delete_range(q.batch, &range));
+        } else {
+            q.key = put.key;
+        }
+        outcomes[i] = PENDING;
+        OK(kv_submit(db[CLIENT], &q, note_outcome, &outcomes[i], NULL));
+        kv_batch_free(q.batch);
+    }
+    OK(kv_submit(db[CLIENT], &put, note_outcome, &outcome, NULL));
+    kv_sim_run(sim, 5000 * MS);
+    cr_assert_eq(outcome, KV_OK, "the put is %s", kv_strerror(outcome));
+    for (unsigned i = 0; i < count; i++)
+        cr_assert_eq(outcomes[i], KV_EUNAVAILABLE, "call %u is %s", i, kv_strerror(outcomes[i]));
+    pause_two_primaries(0);
+    kv_sim_run(sim, 20000 * MS);
+    OK(kv_get(db[CLIENT], KEY, KEY_LEN, NULL, &r));
+    cr_assert_eq(r.values[0].len, 3);
+    cr_assert_arr_eq(r.values[0].data, "new", 3);
+    kv_result_free(&r);
+}
+
+Test(give_way, a_get_with_a_long_timeout_gives_way, .init = begin, .fini = end)
+{
+    check_chain(KV_REQUEST_GET, 1, 60000);
+}
+
+Test(give_way, a_chain_of_deletes_gives_way, .init = begin, .fini = end)
+{
+    check_chain(KV_REQUEST_DELETE, CHAIN, 0);
+}
+
+Test(give_way, a_chain_of_range_deletes_gives_way, .init = begin, .fini = end)
+{
+    check_chain(KV_REQUEST_BATCH, 3, 0);
+}
+
+Test(give_way, a_put_that_needs_its_primaries_gives_way, .init = begin, .fini = end)
+{
+    check_chain(KV_REQUEST_PUT, 3, 0);
 }
