@@ -9,7 +9,6 @@
 
 #define UNNOTICED_NS (2500 * MATRIX_MS) /* a node notices only a longer silence of the members */
 #define HANDOFF_NS   (500 * MATRIX_MS)  /* for the hints of such a short absence */
-#define STUCK_NS     (2500 * MATRIX_MS) /* half of the default timeout, for which a call may wait */
 #define NEWS_NS      (5 * MATRIX_S)     /* until all machines have noticed a fault or a repair */
 
 static bool overlaps(const matrix_call *call, uint64_t from_ns, uint64_t until_ns)
@@ -98,28 +97,6 @@ static bool has_quorum(const matrix_run *r, const matrix_call *call)
     return !call->abandoned && healthy >= MATRIX_W;
 }
 
-/* Returns whether `earlier` reads, and has kept a later call of its machine and group waiting. */
-static bool is_in_the_way(const matrix_call *earlier, bool reads, const matrix_call *call)
-{
-    return earlier != call && earlier->machine == call->machine && earlier->group == call->group &&
-           earlier->begun_ns <= call->begun_ns && earlier->ended_ns > call->begun_ns &&
-           earlier->ended_ns - earlier->begun_ns >= STUCK_NS && (reads || earlier->err == KV_EBUSY);
-}
-
-/* Calls on one key take effect in their order. So while a read waits for two primaries, either it
- * or the calls that follow it must give up. A get gives way to a write that need not read. */
-static bool follows_stuck_read(const matrix_run *r, const matrix_call *call, bool reads)
-{
-    for (const matrix_read *read = r->reads; read < r->reads + r->read_count; read++)
-        if (read->source <= MATRIX_ITERATOR &&
-            is_in_the_way(&read->call, reads || read->source == MATRIX_ITERATOR, call))
-            return true;
-    for (const matrix_write *w = r->writes; w < r->writes + r->write_count; w++)
-        if (is_in_the_way(&w->call, w->deletes != 0, call))
-            return true;
-    return false;
-}
-
 /* Without a quorum, any call may fail. With one, a call that reads may still fail after two
  * primaries were away: if only replicas that may have missed writes answer for the key, the
  * alternative to KV_EUNAVAILABLE, or to the error of a failed disk, is a stale value. */
@@ -127,8 +104,7 @@ bool matrix_may_fail(const matrix_run *r, const matrix_call *call, bool reads)
 {
     if (!has_quorum(r, call))
         return true;
-    if (call->err == KV_EBUSY ? !follows_stuck_read(r, call, reads)
-                              : !reads || (call->err != KV_EUNAVAILABLE && call->err != KV_EIO))
+    if (!reads || (call->err != KV_EUNAVAILABLE && call->err != KV_EIO))
         return false;
     return r->cell.fault_count == 2 && call->ended_ns >= r->spans[0].from_ns &&
            call->ended_ns >= r->spans[1].from_ns && (affects(r, 0, call) || affects(r, 1, call));
