@@ -174,7 +174,7 @@ static void sync_decided(kvi_storage *s, int result)
 
         if (r->seq > s->sync_seq)
             continue;
-        r->err = result ? KV_EIO : r->err;
+        r->err = result && !r->goes_on ? KV_EIO : r->err;
         kvi_list_remove(l);
         kvi_list_push_back(&s->reads, l);
     }

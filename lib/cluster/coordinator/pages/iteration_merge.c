@@ -129,7 +129,8 @@ static int add_dispute(kvi_iteration *it, const kvi_wire_finding *f)
         .token = f->token, .before = it->at, .offset = r->entries.len, .index = r->entry_count};
 
     d.get.key = f->key;
-    d.get.flags = it->strong ? KVI_STRONG_MAY_HAVE_EXPIRED : it->request->flags & KV_PRIMARIES_ONLY;
+    d.get.flags = it->strong ? KVI_STRONG_MAY_HAVE_EXPIRED
+                             : KVI_READ_GOES_ON | (it->request->flags & KV_PRIMARIES_ONLY);
     kvi_buf_init(&d.get.object, it->job.jobs->mem);
     kvi_buf_init(&d.get.sealed, it->job.jobs->mem);
     kvi_buf_init(&d.get.entries, it->job.jobs->mem);

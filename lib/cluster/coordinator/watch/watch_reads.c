@@ -176,6 +176,7 @@ static int begin_read(kvi_cluster_watch *w, enum kvi_request_call call, kvi_slic
     q = &read->request;
     q->call = call;
     q->space = w->range.space;
+    q->flags = KVI_READ_GOES_ON;
     if (call == KVI_REQUEST_GET && kvi_cluster_is_strong(w->job.cluster, q->space))
         /* The write that caused the change notice may still be in progress: avoid interrupting
          * it. */

@@ -144,7 +144,7 @@ static int begin_read(kvi_replica *r, uint64_t from, const kvi_wire_read *m)
         return kvi_error_set(KV_EBUSY,
                              "this node continues from a backup, and may lack keys until it "
                              "has compared its data");
-    if (!kvi_key_holds_data(m->space) || (m->flags & ~(unsigned)KVI_WIRE_READ_DIGEST) ||
+    if (!kvi_key_holds_data(m->space) || (m->flags & ~(unsigned)KVI_WIRE_READ_FLAGS) ||
         m->key.len == 0 || kvi_ring_token(r->cluster->ring, m->key) != m->token)
         return kvi_error_set(KV_EINVAL, "a READ request names no data keyspace, or has unknown "
                                         "flags or another token than its key");
@@ -168,6 +168,7 @@ static int begin_read(kvi_replica *r, uint64_t from, const kvi_wire_read *m)
         .value = &job->value,
         .for_client = true,
         .reported = true,
+        .goes_on = (m->flags & KVI_WIRE_READ_GOES_ON) != 0,
         .done = read_done};
     r->effects->ops->read(r->effects, &job->read);
     return KV_OK;

@@ -168,7 +168,7 @@ static void ask(kvi_hint_poll *p, const kvi_ring_member *members, uint32_t count
     kvi_retry_tried(&p->resend, ASK, c->now_ns);
     for (uint32_t i = 0; i < count; i++)
         if (!(p->answered >> i & 1) && c->reachable(c->user, members[i].node_id) &&
-            kvi_cluster_has(c, members[i].node_id, KVI_FEATURE_HINT_POLL))
+            kvi_cluster_has(c, members[i].node_id, KVI_FEATURE_AFTER_0_6))
             send(r, members[i].node_id, (kvi_wire_hint_poll){.id = p->id});
 }
 

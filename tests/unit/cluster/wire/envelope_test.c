@@ -355,7 +355,7 @@ WIRE_TEST(invalid_input_is_not_encoded)
         {.kind = KVI_WIRE_HANDOVER, .u.handover = {.list = x}},
         {.kind = KVI_WIRE_HANDOVER, .u.handover = {.list = {"0123456789a\x80", 12}}},
         {.kind = KVI_WIRE_READ, .u.read = {.key = none}},
-        {.kind = KVI_WIRE_READ, .u.read = {.flags = 2, .key = x}},
+        {.kind = KVI_WIRE_READ, .u.read = {.flags = 4, .key = x}},
         {.kind = KVI_WIRE_READ_ANSWER, .u.read_answer = {.holds = 4}},
         {.kind = KVI_WIRE_READ_ANSWER, .u.read_answer = {.holds = KVI_WIRE_HOLDS_OBJECT}},
         {.kind = KVI_WIRE_READ_ANSWER, .u.read_answer = {.object = x}},

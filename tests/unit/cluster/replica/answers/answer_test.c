@@ -49,7 +49,7 @@ ANSWER_TEST(failed_read_is_not_absence)
     answer = ask(K, 0, kvt_token(&t, K));
     cr_assert(answer->err == KV_ECORRUPT && answer->holds == KVI_WIRE_HOLDS_NONE);
     cr_assert_eq(ask(K, 0, kvt_token(&t, K) + 1)->err, KV_EINVAL, "not this key's token");
-    cr_assert_eq(ask(K, 2, kvt_token(&t, K))->err, KV_EINVAL, "a flag of no meaning");
+    cr_assert_eq(ask(K, 4, kvt_token(&t, K))->err, KV_EINVAL, "a flag of no meaning");
     for (size_t n = 0;; n++) {
         kvt_failmem_arm(&t.fail, n, false);
         answer = ask(K, 0, kvt_token(&t, K));
