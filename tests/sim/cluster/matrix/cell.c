@@ -76,6 +76,7 @@ void matrix_cell_draw(matrix_cell *c, uint64_t seed, kvt_rng *rng)
     *c =
         (matrix_cell){.seed = seed, .nodes = NODES[matrix_draw(rng, sizeof NODES / sizeof *NODES)]};
     draw_faults(c, rng);
+    c->only_syncs_fail = seed / 2 % 2 == 0;
     for (unsigned i = 0; i < MATRIX_SOLE_GROUPS; i++)
         c->styles[i] = (enum matrix_style)(i % (MATRIX_LWW + 1));
     c->styles[MATRIX_SOLE_GROUPS] = MATRIX_PLAIN_PUTS;
@@ -89,7 +90,8 @@ void matrix_cell_print(const matrix_cell *c)
 {
     fprintf(stderr, "fault_matrix: SEED=%llu: %u nodes", (unsigned long long)c->seed, c->nodes);
     for (const matrix_fault *f = c->faults; f < c->faults + c->fault_count; f++)
-        fprintf(stderr, "; P%u %s", f->place + 1, matrix_fault_name(f->kind));
+        fprintf(stderr, "; P%u %s%s", f->place + 1, matrix_fault_name(f->kind),
+                f->kind == MATRIX_FAILED && c->only_syncs_fail ? " to sync" : "");
     fprintf(stderr, "; %s\n",
             c->fault_count == 0          ? "no fault"
             : c->pause_ns < c->resume_ns ? "before the load"

@@ -8,6 +8,7 @@
 
 #include "sim/cluster/matrix/matrix.h"
 #include "sim/cluster/simulation.h"
+#include "sim/sim_cluster.h"
 #include "support/check.h"
 
 #define RING_BITS     6u
@@ -219,6 +220,9 @@ static void inflict(matrix_run *r, enum matrix_fault_kind kind, unsigned machine
         kv_sim_pause(r->sim, machine, true);
     else if (kind == MATRIX_CUT_OFF)
         cut_off(r, machine, true);
+    else if (kind == MATRIX_FAILED && r->cell.only_syncs_fail)
+        kvi_sim_fs_set_faults(r->sim->machines[machine].env.fs,
+                              &(kvi_sim_fs_faults){.error_ppm = {[KVI_SIM_CALL_SYNC] = 1000000}});
     else if (kind == MATRIX_FAILED)
         kv_sim_disk_errors(r->sim, machine, 1000000);
     else if (kind == MATRIX_HANGING)

@@ -97,14 +97,30 @@ static bool has_quorum(const matrix_run *r, const matrix_call *call)
     return !call->abandoned && healthy >= MATRIX_W;
 }
 
+/* Returns whether a call may report the error of a failed disk, while a second primary is away. If
+ * the disk cannot be read, too few replicas are left. If only its syncs fail, it may hold a write
+ * that is not durable. A get must not report that write, but iterators and watches go on. */
+static bool lacks_disk(const matrix_run *r, const matrix_call *call, bool is_get)
+{
+    if (r->cell.fault_count < 2 || !affects(r, 0, call) || !affects(r, 1, call))
+        return false;
+    for (unsigned i = 0; i < 2; i++)
+        if (r->cell.faults[i].kind == MATRIX_FAILED && (is_get || !r->cell.only_syncs_fail) &&
+            overlaps(call, r->spans[i].from_ns, r->spans[i].until_ns))
+            return true;
+    return false;
+}
+
 /* Without a quorum, any call may fail. With one, a call that reads may still fail after two
  * primaries were away: if only replicas that may have missed writes answer for the key, the
- * alternative to KV_EUNAVAILABLE, or to the error of a failed disk, is a stale value. */
-bool matrix_may_fail(const matrix_run *r, const matrix_call *call, bool reads)
+ * alternative to KV_EUNAVAILABLE is a stale value. */
+bool matrix_may_fail(const matrix_run *r, const matrix_call *call, enum matrix_need need)
 {
+    if (need != MATRIX_WRITES && call->err == KV_EIO)
+        return lacks_disk(r, call, need == MATRIX_GETS);
     if (!has_quorum(r, call))
         return true;
-    if (!reads || (call->err != KV_EUNAVAILABLE && call->err != KV_EIO))
+    if (need == MATRIX_WRITES || call->err != KV_EUNAVAILABLE)
         return false;
     return r->cell.fault_count == 2 && call->ended_ns >= r->spans[0].from_ns &&
            call->ended_ns >= r->spans[1].from_ns && (affects(r, 0, call) || affects(r, 1, call));

@@ -1,6 +1,7 @@
 /*
  * The fault matrix: with default options, available keyspaces give the right answers while up
- * to two primaries of a key have a fault, and while they recover. It sees only kv.h and kv_sim.h.
+ * to two primaries of a key have a fault, and while they recover. It sees only kv.h and the
+ * simulator.
  *
  * Terms:
  *   cell     the cluster, faults and load that one seed draws (cell.c)
@@ -85,6 +86,7 @@ typedef struct matrix_cell {
     uint64_t seed;
     unsigned nodes, fault_count;
     matrix_fault faults[MATRIX_FAULTS_MAX];
+    bool only_syncs_fail;                 /* on a disk of MATRIX_FAILED, which can then be read */
     uint64_t pause_ns, resume_ns, end_ns; /* of the load */
     enum matrix_style styles[MATRIX_GROUPS];
     unsigned homes[MATRIX_WRITERS]; /* places */
@@ -183,6 +185,7 @@ typedef struct matrix_watcher {
     matrix_run *run;
     unsigned group, machine;
     kv_watch *watch;
+    uint64_t asked_ns; /* for the next event */
     const matrix_read *last[MATRIX_KEYS];
 } matrix_watcher;
 
@@ -297,7 +300,10 @@ bool matrix_may_miss(const matrix_run *r, const matrix_call *call);
 /** Returns whether two overlapping plain puts may become siblings. */
 bool matrix_may_race(const matrix_run *r, const matrix_write *a, const matrix_write *b);
 
-/** Returns whether a call may fail with its error. reads: it is a read, or a blind delete. */
-bool matrix_may_fail(const matrix_run *r, const matrix_call *call, bool reads);
+/* MATRIX_READS: an iterator, a watch or a blind delete. */
+enum matrix_need { MATRIX_WRITES, MATRIX_READS, MATRIX_GETS };
+
+/** Returns whether a call may fail with its error. */
+bool matrix_may_fail(const matrix_run *r, const matrix_call *call, enum matrix_need need);
 
 #endif

@@ -294,7 +294,8 @@ static void judge_read(matrix_run *r, const matrix_read *read)
 {
     r->tally.judged[MATRIX_UNREAD] += read->source == MATRIX_GET || read->source == MATRIX_ITERATOR;
     if (read->call.err) {
-        if (matrix_may_fail(r, &read->call, true))
+        if (matrix_may_fail(r, &read->call,
+                            read->source == MATRIX_GET ? MATRIX_GETS : MATRIX_READS))
             r->tally.excused[MATRIX_UNREAD]++;
         else
             find_read(r, MATRIX_UNREAD, read, NULL);
@@ -327,7 +328,8 @@ static void judge_write(matrix_run *r, const matrix_write *w)
     r->tally.judged[MATRIX_REFUSED]++;
     if (is_acknowledged(w))
         count_races(r, w);
-    else if (w->call.err == KV_ESIBLINGS || matrix_may_fail(r, &w->call, is_blind))
+    else if (w->call.err == KV_ESIBLINGS ||
+             matrix_may_fail(r, &w->call, is_blind ? MATRIX_READS : MATRIX_WRITES))
         r->tally.excused[MATRIX_REFUSED]++;
     else if (find(r, MATRIX_REFUSED, w->call.group))
         print_write(r, "write", w);

@@ -133,7 +133,8 @@ void matrix_start_read(matrix_run *r)
 
 static void ask_for_event(matrix_watcher *w);
 
-/* A watch retries after an error by itself, so only its events are judged. */
+/* A watch retries after an error by itself, so only its events are judged, and the errors of
+ * disks. */
 static void on_event(void *user, uint64_t ticket, int err, const kv_result *event)
 {
     matrix_watcher *w = user;
@@ -152,6 +153,12 @@ static void on_event(void *user, uint64_t ticket, int err, const kv_result *even
         read = matrix_record(w->run, &call, MATRIX_EVENT, key, event);
         read->previous = w->last[key];
         w->last[key] = read;
+    } else if (err == KV_EIO) {
+        matrix_call call = matrix_begin(w->run, w->group, w->machine);
+
+        call.begun_ns = w->asked_ns;
+        matrix_end(w->run, &call, err);
+        (void)matrix_record(w->run, &call, MATRIX_EVENT, 0, NULL);
     }
     ask_for_event(w);
 }
@@ -161,6 +168,7 @@ static void ask_for_event(matrix_watcher *w)
     matrix_call call = matrix_begin(w->run, w->group, w->machine);
     kv_request q = KV_REQUEST_INIT;
 
+    w->asked_ns = call.begun_ns;
     q.call = KV_REQUEST_WATCH;
     q.watch = w->watch;
     OK(kv_submit(matrix_space(w->run, &call), &q, on_event, w, NULL));
