@@ -77,7 +77,8 @@ typedef struct kvi_waiter {
     kvi_job job;
     kvi_list *queue; /* the queue for its kind of request */
     kvi_list link;
-    uint64_t turn; /* arrival number, which orders the waiters of all queues */
+    uint64_t full_ns; /* see kvi_admission_discount() */
+    uint64_t turn;    /* arrival number, which orders the waiters of all queues */
     kvi_request *request;
 } kvi_waiter;
 
@@ -117,6 +118,9 @@ struct kvi_jobs {
     uint64_t stuck_poll_ns; /* the earliest time to search again for stuck requests */
     /* Requests that began before this time have had to wait because the cluster was not serving. */
     uint64_t unserved_until_ns;
+    /* For how long in total requests have waited while the memory for results was full, and when it
+     * was last found full; 0: it is not. */
+    uint64_t full_ns, found_full_ns;
     bool closing;
     const char *gone; /* NULL, or why the node has stopped without being closed; borrowed */
     kvi_request_stats stats;

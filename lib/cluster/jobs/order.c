@@ -53,6 +53,15 @@ static int exhausted_error(const kvi_key_order *o)
                          2 * results_max(o));
 }
 
+/* Returns true if results may still be consumed while a blocking call waits. The thread that
+ * consumes them may in turn wait for the caller, so the call does not rely on it for long. */
+static bool awaits_consumer(const kvi_turn *call, const kvi_turn *head)
+{
+    return !call->request->blocks_results &&
+           call->job.cluster->now_ns - kvi_max_u64(call->entered_ns, head->progress_ns) <
+               GIVE_WAY_PATIENCES * DEFAULT_PATIENCE_NS;
+}
+
 /* A blocking call may wait for requests that cannot run because the memory for results is full.
  * This function lets one of those requests run anyway. Otherwise the call could deadlock, because
  * the blocked thread may be the one that consumes results. */
@@ -67,7 +76,7 @@ KVI_COLD static void hurry_one(kvi_key_order *o)
     KVI_LIST_EACH(n, &o->blocked) {
         kvi_turn *call = KVI_CONTAINER_OF(n, kvi_turn, blocked_link), *head = kvi_turn_head(call);
 
-        if ((exhausted && !call->request->blocks_results) || !head->request ||
+        if ((exhausted && awaits_consumer(call, head)) || !head->request ||
             !kvi_admission_may_hurry(head->request))
             continue;
         o->hurried = head;
@@ -339,6 +348,7 @@ static void due(kvi_job *job)
         return;
     kvi_turn_pass_pages(t);
     head = kvi_turn_head(t);
+    kvi_admission_discount(job->jobs, r, &t->full_ns);
     set_limit(t, head);
     if (job->cluster->now_ns >= t->limit_ns && kvi_cluster_serves(job->cluster)) {
         r->begun_ns = kvi_max_u64(r->begun_ns, progress_ns(t, head));
@@ -372,6 +382,7 @@ KVI_NOINLINE static void begin_wait(kvi_turn *t)
         return;
     }
     t->waiting = true;
+    t->full_ns = jobs->full_ns;
     if (kvi_turn_is_blocking(t))
         kvi_list_push_back(&order_of(t)->blocked, &t->blocked_link);
     t->request->state = &t->job;

@@ -54,6 +54,7 @@ struct kvi_turn {
     uint64_t entered_ns, started_ns; /* started_ns is valid if `started` is set */
     uint64_t limit_ns;               /* the request is refused if it still waits then */
     uint64_t progress_ns; /* when a request before this one was last answered promptly, or 0 */
+    uint64_t full_ns;     /* see kvi_admission_discount() */
     /* Number of keys on which the request still waits, plus 1 if `blocker` is set. */
     uint32_t obstacles;
     uint32_t space;

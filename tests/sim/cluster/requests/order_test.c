@@ -339,3 +339,21 @@ Test(cluster_order, a_blocking_write_spends_no_space_on_reads_that_it_need_not_f
         OK(codes[i]);
     end();
 }
+
+Test(cluster_order, requests_outlast_blocking_calls_that_hold_up_their_callbacks)
+{
+    const kv_request erase = {.size = sizeof erase, .call = KV_REQUEST_DELETE, .key = {"large", 5}};
+    const kv_op all = {.size = sizeof all, .r = NODES};
+
+    begin(KV_AP);
+    submit_large_reads(KV_REQUEST_GET);
+    pending++;
+    OK(kv_submit(db, &erase, note_code, &codes[0], NULL));
+    kv_sim_pause(sim, 2, 1);
+    cr_assert_eq(kv_get(db, "warm", 4, &all, NULL), KV_EUNAVAILABLE);
+    kv_sim_pause(sim, 2, 0);
+    (void)await_all();
+    for (unsigned i = 0; i <= MANY; i++)
+        OK(codes[i]);
+    end();
+}
