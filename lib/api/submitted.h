@@ -126,6 +126,10 @@ static inline size_t kvi_api_ordered_result_bytes(const kvi_api_submitted *call)
 /** Ends a call of a standalone store with err. If err is not KV_OK, this thread's error detail is
  *  saved with it. */
 void kvi_api_submitted_end_ordered(kvi_api_submitted *call, int err);
+/** Ends a call on one key whose request the coordinator has finished. While results are full, equal
+ *  values share their memory. If the request lacks space (jobs/order.h), a value that is neither
+ *  shared nor small is replaced by KV_EBUSY. */
+void kvi_api_submitted_end_placed(kvi_api_submitted *call);
 /** Frees a call that was delivered or never started, and its result. */
 void kvi_api_submitted_free(kvi_api_submitted *call);
 

@@ -264,8 +264,7 @@ int kvi_api_placed_run(kv *db, const kvi_api_key_op *ask, kv_result *result)
 
 static void submitted_done(kvi_request *q)
 {
-    kvi_api_submitted_end(KVI_CONTAINER_OF(q, kvi_api_submitted, placed.request), q->object.cap,
-                          false);
+    kvi_api_submitted_end_placed(KVI_CONTAINER_OF(q, kvi_api_submitted, placed.request));
 }
 
 void kvi_api_placed_begin(kvi_post *post, kvi_node *n)

@@ -39,20 +39,6 @@ static kvi_key_order *order_of(const kvi_turn *t)
 
 /* --- results that are full -------------------------------------------------------------------- */
 
-static size_t results_max(const kvi_key_order *o)
-{
-    return o->turns.jobs->budget->limit / KVI_RESULTS_BUDGET_DIVISOR;
-}
-
-static int exhausted_error(const kvi_key_order *o)
-{
-    return kvi_error_set(KV_EBUSY,
-                         "cannot keep the value: a later blocking call must follow this request, "
-                         "and undelivered results have reached their limit of %zu bytes; nothing "
-                         "was written; await the reads first, or raise kv_options.memory",
-                         2 * results_max(o));
-}
-
 /* Returns true if results may still be consumed while a blocking call waits. The thread that
  * consumes them may in turn wait for the caller, so the call does not rely on it for long. */
 static bool awaits_consumer(const kvi_turn *call, const kvi_turn *head)
@@ -69,7 +55,7 @@ KVI_COLD static void hurry_one(kvi_key_order *o)
 {
     kvi_jobs *jobs = o->turns.jobs;
     ptrdiff_t space = o->result_space ? *o->result_space : 1;
-    bool exhausted = space <= -(ptrdiff_t)results_max(o);
+    bool exhausted = space <= -(ptrdiff_t)(jobs->budget->limit / KVI_RESULTS_BUDGET_DIVISOR);
 
     if (o->hurried || space > 0)
         return;
@@ -80,27 +66,11 @@ KVI_COLD static void hurry_one(kvi_key_order *o)
             !kvi_admission_may_hurry(head->request))
             continue;
         o->hurried = head;
-        o->hurried_without_space = exhausted;
+        head->request->lacks_space = exhausted;
         head->started_ns = jobs->cluster->now_ns;
-        if (exhausted && !head->writes)
-            kvi_admission_refuse(head->request, exhausted_error(o));
-        else
-            kvi_admission_hurry(jobs, head->request);
+        kvi_admission_hurry(jobs, head->request);
         return;
     }
-}
-
-/* Ends the one request that was allowed to run although the memory for results was full. If that
- * memory was at twice its limit, a KV_ECONFLICT result that carries a value is replaced by
- * KV_EBUSY. */
-KVI_COLD static void end_hurried(kvi_key_order *o, kvi_request *r)
-{
-    o->hurried = NULL;
-    if (!o->hurried_without_space || r->err != KV_ECONFLICT || r->object.len == 0)
-        return;
-    kvi_buf_deinit(&r->object);
-    r->err = exhausted_error(o);
-    (void)snprintf(r->detail, sizeof r->detail, "%s", kvi_error_detail());
 }
 
 /* --- the end of a turn ------------------------------------------------------------------------ */
@@ -175,12 +145,11 @@ static void request_done(kvi_request *r)
     }
     /* A range delete is uncertain if only its last step has failed. */
     t->answered = r->err != KV_EUNAVAILABLE && r->err != KV_ECANCELED &&
-                  (r->err != KV_EUNCERTAIN || t->is_range) &&
-                  (r->err != KV_EBUSY || o->hurried == t);
+                  (r->err != KV_EUNCERTAIN || t->is_range) && r->err != KV_EBUSY;
     end_replaced(t);
     r->done = r->ordered.done;
     if (o->hurried == t)
-        end_hurried(o, r);
+        o->hurried = NULL;
     if (r->kept_turn && t->obstacles == 0) {
         t->request = NULL;
         *r->kept_turn = t;

@@ -16,9 +16,9 @@
  *    time out, or while the cluster serves no requests.
  * 4. A blocking call may keep its thread from consuming results. So the requests that it waits for
  *    run one at a time even if the memory for results is full, until that memory is *exhausted*,
- *    which is at twice its limit. A cluster has no snapshots, so a further read cannot keep its
- *    value anywhere. If no result can be consumed before the call returns, such a get fails at once
- *    with KV_EBUSY. A write still runs, but gets KV_EBUSY in place of the current value.
+ *    which is at twice its limit. If no result can be consumed before the call returns, they run
+ *    even then, but with kvi_request.lacks_space. A cluster has no snapshots, so their values
+ *    cannot be read later.
  * 5. A submitted request that is alone, or a get among gets, cannot be in another one's way. It
  *    stays *unlisted*, and gets its turn only when a request arrives that may have to wait for it.
  * 6. Requests need different replicas: fallback replicas take a put while reads lack their
@@ -48,9 +48,6 @@ typedef struct kvi_key_order {
     const _Atomic ptrdiff_t *result_space;
     /* The one request that may run although the memory for results is full. */
     const kvi_turn *hurried;
-    /* Undelivered results had reached twice their memory limit, so the request `hurried` must
-     * return no value. */
-    bool hurried_without_space;
 } kvi_key_order;
 
 void kvi_key_order_init(kvi_key_order *o, kvi_jobs *jobs, void (*begin)(kvi_jobs *, kvi_request *));

@@ -295,28 +295,62 @@ static void submit_large_reads(uint8_t call)
         OK(kv_submit(db, &q, note_code, &codes[i], NULL));
 }
 
-static void check_refusal_of_reads(uint8_t mode, uint8_t call, int answer)
+static void check_reads_of_one_value(uint8_t mode, uint8_t call, int answer)
 {
-    unsigned answered = 0;
-    uint64_t begun_ns;
+    kv_statistics stats = KV_STATISTICS_INIT;
 
     begin(mode);
-    refused = 0;
     submit_large_reads(call);
-    begun_ns = kv_sim_now(sim);
     OK(kv_delete(db, "large", 5, NULL, NULL));
-    cr_assert_lt(kv_sim_now(sim) - begun_ns, (call == KV_REQUEST_GET ? 500 : 2000) * KVI_MS_NS);
+    OK(kv_stats(db, &stats));
+    cr_assert_lt(stats.memory_used, MEMORY / 2);
     (void)await_all();
     for (unsigned i = 1; i <= MANY; i++)
-        answered += codes[i] == answer;
-    cr_assert_geq(answered, MEMORY / 4 / LARGE);
-    cr_assert_leq(answered, call == KV_REQUEST_GET ? MEMORY / 4 / LARGE + 1 : MEMORY / 2 / LARGE,
-                  "%u of call %u in mode %u", answered, call, mode);
-    cr_assert_eq(answered + refused, MANY);
+        cr_assert_eq(codes[i], answer, "request %u is %s", i, kv_strerror(codes[i]));
     end();
 }
 
-Test(cluster_order, reads_beyond_the_space_for_results_give_way_to_a_blocking_write)
+Test(cluster_order, reads_of_one_value_share_their_space_before_a_blocking_write)
+{
+    check_reads_of_one_value(KV_AP, KV_REQUEST_GET, KV_OK);
+    check_reads_of_one_value(KV_STRONG, KV_REQUEST_GET, KV_OK);
+    check_reads_of_one_value(KV_STRONG, KV_REQUEST_PUT, KV_ECONFLICT);
+}
+
+/* Each key has a value of its own, which is large for odd keys. */
+static void check_refusal_of_reads(uint8_t mode, uint8_t call, int answer)
+{
+    static char large[LARGE];
+    const kv_op if_absent = {
+        .size = sizeof if_absent, .flags = KV_RETURN_CURRENT, .condition = KV_IF_ABSENT};
+    kv_request q = {
+        .size = sizeof q, .call = call, .op = call == KV_REQUEST_PUT ? &if_absent : NULL};
+    const unsigned count = MANY / 2;
+    unsigned answered = 0;
+
+    begin(mode);
+    refused = 0;
+    for (unsigned i = 0; i < count; i++) {
+        memcpy(large, &i, sizeof i);
+        OK(kv_put(db, &i, sizeof i, large, i % 2 ? sizeof large : sizeof i, NULL, NULL));
+    }
+    for (unsigned i = 0; i < count; i++, pending++) {
+        q.key = kvi_slice_of(&i, sizeof i);
+        OK(kv_submit(db, &q, note_code, &codes[i], NULL));
+        OK(kv_delete(db, &i, sizeof i, NULL, NULL));
+    }
+    (void)await_all();
+    for (unsigned i = 0; i < count; i += 2) {
+        cr_assert_eq(codes[i], answer, "request %u is %s", i, kv_strerror(codes[i]));
+        answered += codes[i + 1] == answer;
+    }
+    cr_assert_geq(answered, MEMORY / 4 / LARGE);
+    cr_assert_leq(answered, MEMORY / 4 / LARGE + 1);
+    cr_assert_eq(answered + refused, count / 2);
+    end();
+}
+
+Test(cluster_order, blocking_writes_keep_only_as_many_large_values_as_fit)
 {
     check_refusal_of_reads(KV_AP, KV_REQUEST_GET, KV_OK);
     check_refusal_of_reads(KV_STRONG, KV_REQUEST_GET, KV_OK);
