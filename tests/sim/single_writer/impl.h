@@ -121,6 +121,7 @@ typedef struct kvt_call {
     bool returns_current;    /* it is a get, or a write that fails and returns the current value */
     bool is_followed;        /* a blocking call has had to wait for it */
     size_t delivered_before; /* kvt_program.delivered at the first such call */
+    size_t different_before; /* and kvt_program.different */
     bool may_be_refused;     /* set by the callback */
     struct kvt_program *program;
     /* Written by the callback. */
@@ -151,6 +152,10 @@ typedef struct kvt_program {
     kvt_call calls[KVT_PENDING_MAX + 1];
     uint64_t made, values; /* numbers of calls, and of values that were drawn */
     size_t delivered;      /* the memory that the results of all callbacks so far may have taken */
+    size_t different;      /* the same, without repetitions of a value */
+    struct {
+        uint64_t made, write; /* `made` at the last callback with a value, and its version */
+    } shown[KVT_SLOTS];
     kvt_known known[KVT_SLOTS];
     kvt_cursor cursors[KVT_CURSORS];
     kvt_snapshot snapshots[KVT_SNAPSHOTS];

@@ -3,18 +3,26 @@
  * "Completion"). A request may end with KV_EBUSY if all of this holds:
  *
  * 1. The program's thread runs the callbacks.
- * 2. The request returns the current value of its key, and writes nothing.
+ * 2. The request returns the current value of its key, and writes nothing. That value is not small,
+ *    and no undelivered result has it.
  * 3. A blocking call must follow it, directly or through other requests. A call that is not on a
  *    single key counts as having all keys.
  * 4. The results that were undelivered during that call, and ended before the request, take a
- *    quarter of the budget. Callbacks run in the order in which their requests have ended.
+ *    quarter of the budget, and different values an eighth. Callbacks run in the order in which
+ *    their requests have ended.
  * 5. The detail names the cause and the option.
+ *
+ * The schedule: a client without a disk submits a get of a key, deletes that key by a blocking
+ * call, and repeats that for further keys. No callback may run meanwhile. After each delete the
+ * replicas, which keep no snapshots, lack the value, so only the client's memory can hold it. Its
+ * size is unknown when the get is submitted. So either memory has no limit, or a call fails.
  */
 #include <string.h>
 
 #include "sim/single_writer/impl.h"
 
 #define VERSIONS_BYTES 256u /* the most that a result takes besides its keys and values */
+#define SMALL_BYTES    512u /* a result that takes less is always kept */
 
 static bool has_limit(const kvt_program *p)
 {
@@ -36,8 +44,10 @@ static void mark_followed(kvt_program *p, const kvt_call *c, bool *visited)
         if (visited[i] || !must_follow(c, earlier))
             continue;
         visited[i] = true;
-        if (!earlier->is_followed)
+        if (!earlier->is_followed) {
             earlier->delivered_before = p->delivered;
+            earlier->different_before = p->different;
+        }
         earlier->is_followed = true;
         mark_followed(p, earlier, visited);
     }
@@ -72,6 +82,22 @@ static size_t budget_of(kv *db)
     return (size_t)stats.memory_limit;
 }
 
+/* Returns whether the value that c must return was in an earlier callback, since the last call. */
+static bool is_repeated(const kvt_program *p, const kvt_call *c)
+{
+    return c->returns_current && c->shows && p->shown[c->slot].made == p->made &&
+           p->shown[c->slot].write == c->version.write;
+}
+
+static bool lacks_space(const kvt_program *p, const kvt_call *c)
+{
+    size_t budget = budget_of(p->stage->db);
+
+    return c->shows && c->version.len + VERSIONS_BYTES >= SMALL_BYTES && !is_repeated(p, c) &&
+           p->delivered - c->delivered_before >= budget / 4 &&
+           p->different - c->different_before >= budget / 8;
+}
+
 void kvt_results_note_delivered(kvt_program *p, kvt_call *c)
 {
     const kvt_answer *a = &c->answer;
@@ -79,8 +105,12 @@ void kvt_results_note_delivered(kvt_program *p, kvt_call *c)
     if (!has_limit(p))
         return;
     c->may_be_refused = a->err == KV_EBUSY && c->returns_current && c->is_followed &&
-                        p->delivered - c->delivered_before >= budget_of(p->stage->db) / 4 &&
-                        strstr(a->detail, "a later blocking call") &&
+                        lacks_space(p, c) && strstr(a->detail, "a later blocking call") &&
                         strstr(a->detail, "kv_options.memory");
+    p->different += is_repeated(p, c) ? VERSIONS_BYTES : bytes_of(c);
+    if (c->returns_current && a->count > 0) {
+        p->shown[c->slot].made = p->made;
+        p->shown[c->slot].write = c->version.write;
+    }
     p->delivered += bytes_of(c);
 }
