@@ -45,7 +45,7 @@ static void touch(kvt_program *p)
 }
 
 /* Submits so many gets of large values that their results can fill the share of a small budget, and
- * other requests after them. A stepped store runs no callback during the last, blocking put. */
+ * other requests after them. A stepped store runs no callback during the last, blocking puts. */
 static void hoard_results(kvt_program *p)
 {
     unsigned blocking_share = p->blocking_share, large_share = p->large_share;
@@ -59,7 +59,8 @@ static void hoard_results(kvt_program *p)
     for (size_t left = kvt_draw(p, 6); left > 0; left--)
         (kvt_one_in(p, 2) ? put : kvt_program_iterate)(p);
     p->blocking_share = 100;
-    put(p);
+    for (unsigned i = 0; i < HOARDED_PUTS; i++)
+        put(p);
     p->blocking_share = blocking_share;
     p->large_share = large_share;
 }
