@@ -291,14 +291,16 @@ int kvi_iteration_end_gets(kvi_iteration *it)
     kvi_buf_init(&r->entries, agreed.mem);
     for (const kvi_dispute *d = disputes; d < disputes + count && !err; d++) {
         kvi_wire_entry entry = {d->token, d->get.key, kvi_buf_slice(&d->get.object)};
+        bool fails = d->get.err && d->get.err != KV_ENOTFOUND;
 
-        if (d->get.err == KV_ENOTFOUND)
+        if (d->get.err == KV_ENOTFOUND &&
+            (it->strong || entry.object.len == 0 || !(r->flags & KVI_ITERATION_PARTLY_DELETED)))
             continue;
-        if (d->get.err && r->scan.skips && !it->job.canceled) {
+        if (fails && r->scan.skips && !it->job.canceled) {
             kvi_iteration_skip(it, d->get.err, d->get.detail);
             continue;
         }
-        if (d->get.err) {
+        if (fails) {
             if (it->job.canceled || kvi_iteration_cmp(it, d->before, it->start) == 0)
                 err = kvi_error_set(d->get.err, "%s", d->get.detail);
             it->at = d->before;

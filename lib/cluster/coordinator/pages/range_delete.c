@@ -18,6 +18,8 @@
  * 5. Before its second page, the job finds the last key of the range with a reverse read, and ends
  *    the range there. So keys that are appended later cannot prolong the job. If the reverse read
  *    fails, the range keeps its original end.
+ * 6. A key whose tombstone some replica lacks is deleted again. An uncertain delete may have left
+ *    that tombstone on a single replica, which later reads need not ask.
  *
  * The functions never block, and run on the node's owner thread.
  */
@@ -98,6 +100,8 @@ static void request_init(range_delete *d, kvi_request *q, enum kvi_request_call 
                        .durability = r->durability,
                        .done = done,
                        .user = d};
+    if (call == KVI_REQUEST_SCAN)
+        q->flags |= KVI_ITERATION_PARTLY_DELETED;
     kvi_buf_init(&q->object, d->job.jobs->mem);
     kvi_buf_init(&q->sealed, d->job.jobs->mem);
     kvi_buf_init(&q->entries, d->job.jobs->mem);

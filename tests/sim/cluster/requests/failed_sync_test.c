@@ -9,23 +9,23 @@
 
 enum { HEALTHY, FAILED, DOWN, NODES, CLIENT = NODES };
 
+static const kv_op ONE = {.size = sizeof ONE, .w = 1};
 static kv_sim *sim;
 static kv *db[NODES + 1];
 
 /* The second put makes the replicas differ. */
 static void begin(void)
 {
-    const kv_op one = {.size = sizeof one, .w = 1};
-
     sim = kvt_sim_new(kvt_env_u64("SEED", 1), NODES + 1, 4);
     kvt_sim_form(sim, (kvt_setup){.nodes = NODES}, db, NODES + 1, 10 * KVI_SECOND_NS);
     OK(kv_put(db[CLIENT], "key", 3, "old", 3, NULL, NULL));
     OK(kv_sim_crash(sim, DOWN, KV_SIM_PROCESS_END));
+    OK(kv_put(db[CLIENT], "{tag}", 5, "old", 3, NULL, NULL));
     kv_sim_run(sim, 20 * KVI_SECOND_NS);
     kvi_sim_fs_set_faults(sim->machines[FAILED].env.fs,
                           &(kvi_sim_fs_faults){.error_ppm = {[KVI_SIM_CALL_SYNC] = 1000000}});
     cr_assert_eq(kv_put(db[CLIENT], "key", 3, "mid", 3, NULL, NULL), KV_EUNCERTAIN);
-    OK(kv_put(db[CLIENT], "key", 3, "new", 3, &one, NULL));
+    OK(kv_put(db[CLIENT], "key", 3, "new", 3, &ONE, NULL));
     cr_assert_eq(kv_get(db[CLIENT], "key", 3, NULL, NULL), KV_EIO);
 }
 
@@ -74,4 +74,13 @@ Test(failed_sync, watches_go_on, .init = begin, .fini = end)
         kv_result_free(&event);
         kv_watch_close(watch);
     }
+}
+
+/* The failed replica keeps the value, so no second one can confirm that it is deleted. */
+Test(failed_sync, a_range_delete_relies_on_no_single_tombstone, .init = begin, .fini = end)
+{
+    const kv_range range = {.size = sizeof range, .prefix = {"{tag}", 5}};
+
+    OK(kv_delete(db[CLIENT], "{tag}", 5, &ONE, NULL));
+    cr_assert_neq(kv_delete_range(db[CLIENT], &range, NULL, NULL), KV_OK);
 }
