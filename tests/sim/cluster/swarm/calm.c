@@ -147,6 +147,7 @@ static void stretch_links(calm_run *c)
     }
     cr_assert_eq(kvi_sim_links_shape(&c->sim->net.links, &links), KV_OK);
     c->judge.far = true;
+    c->judge.past_limit = c->workers > CALM_STRONG_WRITERS; /* only a crowd has more */
 }
 
 void calm_print_event(void *user, int level, const char *line)

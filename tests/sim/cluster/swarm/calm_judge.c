@@ -115,7 +115,8 @@ void calm_end(calm_judge *j, uint32_t number, int err, const kv_result *result)
     if (j->restarts && result && result->fallbacks > 0 && !may_use_fallbacks(j, op))
         calm_fail(j, "fallback: request %u (%s) of key %u at machine %u counts a fallback replica",
                   number, CALLS[op->call], op->key, op->machine);
-    if (!is_earned(op, err, result) && !(j->far && is_refusal(op, err)))
+    if (!is_earned(op, err, result) && !(j->far && is_refusal(op, err)) &&
+        !(j->past_limit && err == KV_EUNCERTAIN && op->call != KV_REQUEST_GET))
         calm_fail(j, "without a fault, request %u (%s, %s) at machine %u is %s: %s", number,
                   CALLS[op->call], KINDS[op->kind], op->machine, kv_strerror(err),
                   kv_error_detail());

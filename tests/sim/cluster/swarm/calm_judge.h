@@ -6,6 +6,9 @@
  *    with siblings, and KV_ECONFLICT if it has a condition or a context in a strong keyspace.
  *    Over distance the workers may ask more of a key than it can do in time. Then a request may be
  *    refused with KV_EBUSY or, in a strong keyspace, KV_EUNAVAILABLE, but is never KV_EUNCERTAIN.
+ *    That promise ends at CALM_STRONG_WRITERS writers of a strong key ("Overload" in
+ *    kv_cluster(7)). More distant ones outbid each other for longer than a timeout. Then a write
+ *    may be uncertain, and a scan unavailable. Rule 2 still holds.
  * 2. The keys of strong keyspaces are linearizable (kv_history_check()).
  * 3. In the other keyspaces a majority reads and writes, and no fallback replica is needed. So a
  *    read returns only values that were written, none that was replaced before the read began, and
@@ -20,6 +23,8 @@
 #define KVT_SIM_SWARM_CALM_JUDGE_H
 
 #include <kv_sim.h>
+
+#define CALM_STRONG_WRITERS 64u
 
 enum calm_kind { CALM_SIBLINGS, CALM_LWW, CALM_STRONG, CALM_KINDS };
 
@@ -43,6 +48,7 @@ typedef struct calm_judge {
     uint32_t count, cap;
     uint64_t now;
     bool far;
+    bool past_limit;  /* it is far, and its only key is strong and has too many writers (1) */
     bool restarts;    /* the run has planned restarts, and must have no siblings */
     unsigned absent;  /* the machine of the node that was closed last */
     uint64_t back_at; /* when all knew that `absent` was back; UINT64_MAX: not yet */

@@ -239,7 +239,8 @@ void calm_scan(calm_run *c, unsigned machine, unsigned space)
     while (!err && (err = swarm_next_entry(&a, it, &e)) == KV_OK)
         take_entry(c, first, &e, &values);
     drop_values(&values);
-    if (err != KV_ENOTFOUND && !(c->judge.far && err == KV_EBUSY)) /* like a get */
+    if (err != KV_ENOTFOUND && !(c->judge.far && err == KV_EBUSY) && /* like a get */
+        !(c->judge.past_limit && err == KV_EUNAVAILABLE))
         calm_fail(&c->judge, "without a fault, a scan is %s: %s", kv_strerror(err),
                   kv_error_detail());
     for (unsigned key = 0; key < c->keys; key++)
