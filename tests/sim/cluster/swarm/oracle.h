@@ -48,7 +48,7 @@
  *            seen everything in that object except the put. Objects that have seen the same have
  *            the same siblings. So if any object was found in that state with several values, the
  *            put has replaced them all, which is a violation. States that were never found are not
- *            checked.
+ *            checked, nor are puts that overlap with another write at their issuer.
  *   deleted  A delete that reads primaries only has seen every write that was acknowledged before
  *            it began, if their primaries overlap. A later get from primaries only shows nothing
  *            that an acknowledged delete has seen, if their primaries overlap.

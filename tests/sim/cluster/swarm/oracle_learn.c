@@ -136,6 +136,28 @@ static uint64_t state_of(unsigned key, const kvi_vv *seen, const kvi_dot *withou
     return h | 1;
 }
 
+/* Returns true if the version vector of a put does not show what its origin has found, because
+ * another write with the same issuer has overlapped with it. If that write has a later dot, the
+ * origin may have found only its value, and leaves that dot out (write_version.c). If it has the
+ * previous dot, the put replaces it even unseen. */
+static bool overlaps_at_issuer(const swarm_oracle *o, const swarm_op *put, const kvi_dot *dot)
+{
+    const swarm_contents *k = &o->contents[put->key];
+
+    for (const swarm_content *c = k->items; c < k->items + k->count; c++) {
+        const swarm_op *other = c->id ? &o->ops[c->id - 1] : NULL;
+
+        if (!kvi_actor_eq(&c->dot.actor, &dot->actor))
+            continue;
+        if (c->dot.counter > dot->counter)
+            return true;
+        if (c->dot.counter + 1 == dot->counter && other &&
+            (other->end_ns == 0 || other->end_ns > put->begin_ns || other->err != KV_OK))
+            return true;
+    }
+    return false;
+}
+
 /* Checks `unseen` of oracle.h. No write of these keys has a context that a client has assembled:
  * each replaces everything that some complete object had seen. So objects that have seen the same
  * also have the same siblings. A single sibling has replaced, directly or indirectly, everything
@@ -162,7 +184,7 @@ static void check_unseen(swarm_oracle *o, unsigned key, const kvi_object *object
     op = swarm_op_by_value(o, s->value);
     state = state_of(key, &object->seen, &s->dot);
     if (op && !op->overwrite && !op->has_given &&
-        o->crowded[state / 2 % SWARM_CROWDED_MAX] == state)
+        o->crowded[state / 2 % SWARM_CROWDED_MAX] == state && !overlaps_at_issuer(o, op, &s->dot))
         oracle_report(o,
                       "unseen: request %u (put %s), without a context and KV_OVERWRITE, has "
                       "replaced several values",
