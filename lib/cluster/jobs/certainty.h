@@ -15,6 +15,8 @@
  * 5. After that, the answers are *doubtful* if only primaries that are behind have the key, and
  *    another primary is missing. In all other cases the answers are the best that the origin can
  *    get: the missing nodes may be beyond a network partition, or have crashed without a write.
+ * 6. A node that has just returned takes healthy members for dead. So before it relies on the copy
+ *    of a fallback replica, it asks every primary, and waits briefly (peer.h).
  *
  * Pure: any thread.
  */

@@ -150,3 +150,34 @@ ONE_KEY_TEST(behind, lasts_if_a_power_loss_may_have_destroyed_hints)
     kv_sim_run(sim, SECOND);
     must_not_get("old");
 }
+
+static void connect_p2(unsigned place)
+{
+    kv_sim_cut(sim, machine_at[P2], machine_at[place], 0);
+    kv_sim_cut(sim, machine_at[place], machine_at[P2], 0);
+}
+
+/* P2 returns from a partition. It has met P3, which is behind too, and F2, which has an older
+ * value. It still takes P1 for dead, although P1 can answer now. */
+static void return_with_old_verdicts(void)
+{
+    OK(put_at(P1, "first", NULL));
+    lose(P2, P3);
+    OK(put_at(P1, "old", NULL));
+    lose(F2, F2);
+    OK(put_at(P1, "new", NULL));
+    connect_p2(P3);
+    connect_p2(F2);
+    for (unsigned ms = 0; statistics_at(P2).members_alive < 3; ms++) {
+        cr_assert_lt(ms, 60000);
+        kv_sim_run(sim, MS);
+    }
+    connect_p2(P1);
+}
+
+ONE_KEY_TEST(behind, a_get_after_a_return_asks_a_primary_that_seems_dead)
+{
+    return_with_old_verdicts();
+    OK(kv_get(at(P2), KEY, NULL, &answer));
+    cr_assert(answer.values[0].len == 3 && memcmp(answer.values[0].data, "new", 3) == 0);
+}
