@@ -401,6 +401,24 @@ static void begin_deletes(range_delete *d)
     }
 }
 
+/* Lets the range delete give way (jobs/order.h) while it has written nothing, and all its deletes
+ * lack their replicas. They do not wake this job when that changes, so it polls. */
+static void follow_deletes(range_delete *d)
+{
+    uint64_t asking_ns = 0;
+    bool all_ask = !d->written;
+
+    for (const deletion *one = d->deletions; all_ask && one < d->deletions + IN_FLIGHT; one++) {
+        if (!one->running)
+            continue;
+        all_ask = one->request.asking_ns != 0;
+        asking_ns = kvi_max_u64(asking_ns, one->request.asking_ns);
+    }
+    d->request->asking_ns = all_ask ? asking_ns : 0;
+    if (!d->written)
+        kvi_job_wake(&d->job, d->job.cluster->now_ns + KVI_REQUEST_POLL_NS);
+}
+
 /* --- the job ---------------------------------------------------------------------------------- */
 
 static void cancel_requests(range_delete *d)
@@ -445,6 +463,8 @@ static void due(kvi_job *job)
         cancel_requests(d);
     if (d->state == DELETING && !d->err)
         begin_deletes(d);
+    if (d->state == DELETING && d->running > 0)
+        follow_deletes(d);
     if (d->state == DELETING && !d->err && d->running == 0 && d->page.more)
         begin_waiting(d);
     if (d->state == WAITING && !d->err)

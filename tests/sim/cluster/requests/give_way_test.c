@@ -36,7 +36,7 @@ static void end(void)
     kvt_sim_end(sim, db, NODES + 1);
 }
 
-static void pause_two_primaries(int paused)
+static void pause_primaries(size_t number, int paused)
 {
     static kv_replica replicas[NODES];
     size_t count = NODES;
@@ -46,7 +46,7 @@ static void pause_two_primaries(int paused)
             replicas[i] = (kv_replica)KV_REPLICA_INIT;
         OK(kv_explain(db[CLIENT], KEY, KEY_LEN, NULL, replicas, &count));
     }
-    for (size_t i = 0; i < 2; i++)
+    for (size_t i = 0; i < number; i++)
         kv_sim_pause(sim, (unsigned)(replicas[i].address[1] - '0'), paused);
 }
 
@@ -69,14 +69,14 @@ static int gets_before_puts(unsigned ms, unsigned pairs)
     int gets[PAIRS_MAX], puts[PAIRS_MAX];
 
     primaries.flags = KV_PRIMARIES_ONLY;
-    pause_two_primaries(1);
+    pause_primaries(2, 1);
     for (unsigned i = 0; i < pairs; i++) {
         gets[i] = puts[i] = PENDING;
         OK(kv_submit(db[CLIENT], &get, note_outcome, &gets[i], NULL));
         OK(kv_submit(db[CLIENT], &put, note_outcome, &puts[i], NULL));
     }
     kv_sim_run(sim, ms * MS);
-    pause_two_primaries(0);
+    pause_primaries(2, 0);
     kv_sim_run(sim, 5000 * MS);
     for (unsigned i = 0; i < pairs; i++)
         cr_assert_eq(puts[i], KV_OK, "put %u is %s", i, kv_strerror(puts[i]));
@@ -98,18 +98,21 @@ Test(give_way, a_get_that_is_only_slow_keeps_its_turn, .init = begin, .fini = en
     cr_assert_eq(gets_before_puts(1000, 1), KV_OK);
 }
 
-/* Submits `count` calls that need two of the primaries, and then a put. KV_REQUEST_BATCH stands for
- * a range delete. */
-static void check_chain(uint8_t call, unsigned count, uint32_t timeout_ms)
+/* Pauses some primaries, submits `count` calls that need one of them, and then a put.
+ * KV_REQUEST_BATCH stands for a range delete. */
+static void check_chain_without(uint8_t paused, uint8_t call, unsigned count, uint32_t timeout_ms)
 {
-    const kv_op op = {.size = sizeof op, .flags = KV_PRIMARIES_ONLY, .timeout_ms = timeout_ms};
+    const kv_op op = {.size = sizeof op,
+                      .flags = KV_PRIMARIES_ONLY,
+                      .timeout_ms = timeout_ms,
+                      .w = paused == 1 ? KV_ALL : 0};
     const kv_range range = {.size = sizeof range, .prefix = {KEY, KEY_LEN}};
     const kv_request put = {
         .size = sizeof put, .call = KV_REQUEST_PUT, .key = range.prefix, .value = {"new", 3}};
     int outcomes[CHAIN], outcome = PENDING;
     kv_result r = KV_RESULT_INIT;
 
-    pause_two_primaries(1);
+    pause_primaries(paused, 1);
     for (unsigned i = 0; i < count; i++) {
         kv_request q = {.size = sizeof q, .call = call, .op = &op};
 
@@ -128,7 +131,7 @@ static void check_chain(uint8_t call, unsigned count, uint32_t timeout_ms)
     cr_assert_eq(outcome, KV_OK, "the put is %s", kv_strerror(outcome));
     for (unsigned i = 0; i < count; i++)
         cr_assert_eq(outcomes[i], KV_EUNAVAILABLE, "call %u is %s", i, kv_strerror(outcomes[i]));
-    pause_two_primaries(0);
+    pause_primaries(paused, 0);
     kv_sim_run(sim, 20000 * MS);
     OK(kv_get(db[CLIENT], KEY, KEY_LEN, NULL, &r));
     cr_assert_eq(r.values[0].len, 3);
@@ -138,20 +141,26 @@ static void check_chain(uint8_t call, unsigned count, uint32_t timeout_ms)
 
 Test(give_way, a_get_with_a_long_timeout_gives_way, .init = begin, .fini = end)
 {
-    check_chain(KV_REQUEST_GET, 1, 60000);
+    check_chain_without(2, KV_REQUEST_GET, 1, 60000);
 }
 
 Test(give_way, a_chain_of_deletes_gives_way, .init = begin, .fini = end)
 {
-    check_chain(KV_REQUEST_DELETE, CHAIN, 0);
+    check_chain_without(2, KV_REQUEST_DELETE, CHAIN, 0);
 }
 
 Test(give_way, a_chain_of_range_deletes_gives_way, .init = begin, .fini = end)
 {
-    check_chain(KV_REQUEST_BATCH, 3, 0);
+    check_chain_without(2, KV_REQUEST_BATCH, 3, 0);
 }
 
 Test(give_way, a_put_that_needs_its_primaries_gives_way, .init = begin, .fini = end)
 {
-    check_chain(KV_REQUEST_PUT, 3, 0);
+    check_chain_without(2, KV_REQUEST_PUT, 3, 0);
+}
+
+/* Its read succeeds, but its deletes lack a replica. */
+Test(give_way, a_range_delete_that_cannot_write_gives_way, .init = begin, .fini = end)
+{
+    check_chain_without(1, KV_REQUEST_BATCH, 2, 0);
 }
