@@ -29,6 +29,19 @@ static inline uint64_t kvi_resend_answer_ns(const kvi_cluster *c, uint64_t node)
     return c->now_ns + c->round_trip_ns(c->user, node);
 }
 
+/** How much longer than the round-trip time a node waits for a last answer. */
+#define KVI_PEER_LAST_NS            (100 * KVI_MS_NS)
+/** The longest round trip that this wait allows for. A peer that pauses answers its pings late, so
+ *  the measured time can be seconds just when that peer is silent. */
+#define KVI_PEER_LAST_ROUND_TRIP_NS (300 * KVI_MS_NS)
+
+/** Returns until when a silent node may give a last answer, if it is asked now. */
+static inline uint64_t kvi_resend_last_answer_ns(const kvi_cluster *c, uint64_t node)
+{
+    return c->now_ns + KVI_PEER_LAST_NS +
+           kvi_min_u64(c->round_trip_ns(c->user, node), KVI_PEER_LAST_ROUND_TRIP_NS);
+}
+
 /** For an overdue request: if its last transmission, or the answer to it, may still wait in a
  *  queue, returns when to check again. Otherwise returns 0. */
 static inline uint64_t kvi_retry_queued_ns(const kvi_retry *r, const kvi_cluster *c, uint64_t node)

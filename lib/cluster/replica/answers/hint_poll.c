@@ -8,12 +8,11 @@
 #include "cluster/replica/answers/behind.h"
 
 /* A poll begins this long after the last absence, so that a lasting fault causes no messages. */
-#define QUIET_NS      (100 * KVI_MS_NS)
-/* How much longer than a round trip a revocation waits for its confirmation. */
-#define REVOCATION_NS (100 * KVI_MS_NS)
+#define QUIET_NS (100 * KVI_MS_NS)
 
 static const kvi_backoff ASK = {.first_ns = QUIET_NS, .max_ns = KVI_SECOND_NS};
-static const kvi_backoff REVOKE = {.first_ns = REVOCATION_NS / 4, .max_ns = REVOCATION_NS / 4};
+static const kvi_backoff REVOKE = {.first_ns = KVI_PEER_LAST_NS / 4,
+                                   .max_ns = KVI_PEER_LAST_NS / 4};
 
 static void send(kvi_replica *r, uint64_t to, kvi_wire_hint_poll step)
 {
@@ -89,7 +88,7 @@ bool kvi_hint_poll_holds(kvi_replica *r, uint64_t owner, kvi_held_ack *held)
     if (kvi_list_empty(&o->promise.held)) {
         r->hints.revocations++;
         o->promise.id = kvi_replica_new_id(r);
-        o->promise.give_up_ns = kvi_resend_answer_ns(c, owner) + REVOCATION_NS;
+        o->promise.give_up_ns = kvi_resend_last_answer_ns(c, owner);
         revoke(r, o);
         kvi_timers_invalidate(c);
     }
