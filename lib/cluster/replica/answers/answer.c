@@ -77,15 +77,19 @@ static void free_read(read_job *job)
 }
 
 /* Sends a READ_ANSWER. `found` is the object, or empty if there is none. `held` is true if this
- * node is a replica of the key, so that an empty `found` means that the key does not exist. */
+ * node is a replica of the key, so that an empty `found` means that the key does not exist.
+ * `behind` marks the answer as possibly stale. */
 static inline void answer_read(kvi_replica *r, uint64_t to, uint64_t id, int err, bool digest,
-                               uint64_t generation, kvi_wire_tail found, bool held)
+                               uint64_t generation, kvi_wire_tail found, bool held, bool behind)
 {
     kvi_wire_message m;
 
     m.kind = KVI_WIRE_READ_ANSWER;
-    m.u.read_answer = (kvi_wire_read_answer){
-        .id = id, .err = err, .holds = KVI_WIRE_HOLDS_NONE, .generation = generation};
+    m.u.read_answer = (kvi_wire_read_answer){.id = id,
+                                             .err = err,
+                                             .holds = KVI_WIRE_HOLDS_NONE,
+                                             .generation = generation,
+                                             .behind = behind};
     if (!err && found.bytes.len > 0 && digest) {
         m.u.read_answer.holds = KVI_WIRE_HOLDS_DIGEST;
         m.u.read_answer.digest = kvi_object_digest(found.bytes);
@@ -99,13 +103,19 @@ static inline void answer_read(kvi_replica *r, uint64_t to, uint64_t id, int err
     r->effects->ops->send(r->effects, to, &m);
 }
 
-/* Warns the reader that the following READ_ANSWER may be stale, because this replica may lack
- * writes that fallback replicas have taken in its place (behind.h). */
-KVI_COLD static void warn_reader(const read_job *job)
+/* Tells the reader that this replica may lack writes (behind.h), if possible by setting *marked for
+ * the answer itself. KV_EBUSY: the reader's release is not known yet, so it must ask again. */
+KVI_COLD static int warn_reader(const read_job *job, bool *marked)
 {
     const kvi_wire_message m = {.kind = KVI_WIRE_BEHIND, .u.behind.id = job->id};
+    const kvi_cluster *c = job->replica->cluster;
 
-    job->replica->effects->ops->send(job->replica->effects, job->from, &m);
+    if (!kvi_cluster_has(c, job->from, KVI_FEATURES))
+        return KV_EBUSY;
+    *marked = kvi_cluster_has(c, job->from, KVI_FEATURE_AFTER_0_6);
+    if (!*marked)
+        job->replica->effects->ops->send(job->replica->effects, job->from, &m);
+    return KV_OK;
 }
 
 static void read_done(kvi_store_read *read)
@@ -115,6 +125,7 @@ static void read_done(kvi_store_read *read)
     /* If there is no memory to share a large object, the outbox copies it. */
     kvi_shared *shared = found.len >= KVI_SHARED_MIN ? kvi_shared_take(&job->value) : NULL;
     int err = read->err;
+    bool behind = false;
 
     if (err == KV_ENOTFOUND) {
         found.len = 0;
@@ -123,10 +134,11 @@ static void read_done(kvi_store_read *read)
         err = kvi_error_set(KV_ECORRUPT, "an object in the store is empty");
     }
     if (!err && kvi_replica_is_behind(job->replica->cluster, job->space, job->began_ns))
-        warn_reader(job);
+        err = warn_reader(job, &behind);
     answer_read(job->replica, job->from, job->id, err, job->digest, job->generation,
                 (kvi_wire_tail){shared, found},
-                found.len > 0 || kvi_cluster_holds(job->replica->cluster, job->space, job->token));
+                found.len > 0 || kvi_cluster_holds(job->replica->cluster, job->space, job->token),
+                behind);
     kvi_shared_unref(shared);
     free_read(job);
 }
@@ -200,7 +212,7 @@ void kvi_answer_read(kvi_replica *r, uint64_t from, const kvi_wire_read *m)
     if (KVI_UNLIKELY(kvi_story_is_on(r->cluster)))
         log_answer(r, from, m, err);
     if (err)
-        answer_read(r, from, m->id, err, false, 0, (kvi_wire_tail){0}, true);
+        answer_read(r, from, m->id, err, false, 0, (kvi_wire_tail){0}, true, false);
 }
 
 /* --- SCAN ------------------------------------------------------------------------------------ */

@@ -143,6 +143,7 @@ static kvi_wire_read_answer any_read_answer(kvt_messages *d)
     if (!a.err)
         a.holds = (uint8_t)below(d, 3);
     a.generation = any(d);
+    a.behind = below(d, 2);
     if (a.holds == KVI_WIRE_HOLDS_DIGEST)
         a.digest = any(d);
     if (a.holds == KVI_WIRE_HOLDS_OBJECT)

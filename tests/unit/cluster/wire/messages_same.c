@@ -79,7 +79,7 @@ static bool same_progress(const kvi_wire_progress *a, const kvi_wire_progress *b
 static bool same_read_answer(const kvi_wire_read_answer *a, const kvi_wire_read_answer *b)
 {
     return SAME(id) && SAME(err) && SAME(holds) && SAME(digest) && SAME(generation) &&
-           SAME_BYTES(object);
+           SAME(behind) && SAME_BYTES(object);
 }
 
 static bool same_scan(const kvi_wire_scan *a, const kvi_wire_scan *b)
