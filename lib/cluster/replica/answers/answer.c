@@ -76,20 +76,17 @@ static void free_read(read_job *job)
     kvi_mem_free_sized(job->replica->mem, job, read_job_bytes(job->key_len));
 }
 
-/* Sends a READ_ANSWER. `found` is the object, or empty if there is none. `held` is true if this
- * node is a replica of the key, so that an empty `found` means that the key does not exist.
- * `behind` marks the answer as possibly stale. */
-static inline void answer_read(kvi_replica *r, uint64_t to, uint64_t id, int err, bool digest,
-                               uint64_t generation, kvi_wire_tail found, bool held, bool behind)
+/* Sends a READ_ANSWER, of which `head` has all but the contents. `found` is the object, or empty if
+ * there is none. `held` is true if this node is a replica of the key, so that an empty `found`
+ * means that the key does not exist. */
+static inline void answer_read(kvi_replica *r, uint64_t to, kvi_wire_read_answer head, bool digest,
+                               kvi_wire_tail found, bool held)
 {
+    int err = head.err;
     kvi_wire_message m;
 
     m.kind = KVI_WIRE_READ_ANSWER;
-    m.u.read_answer = (kvi_wire_read_answer){.id = id,
-                                             .err = err,
-                                             .holds = KVI_WIRE_HOLDS_NONE,
-                                             .generation = generation,
-                                             .behind = behind};
+    m.u.read_answer = head;
     if (!err && found.bytes.len > 0 && digest) {
         m.u.read_answer.holds = KVI_WIRE_HOLDS_DIGEST;
         m.u.read_answer.digest = kvi_object_digest(found.bytes);
@@ -124,8 +121,8 @@ static void read_done(kvi_store_read *read)
     kvi_slice found = kvi_buf_slice(&job->value);
     /* If there is no memory to share a large object, the outbox copies it. */
     kvi_shared *shared = found.len >= KVI_SHARED_MIN ? kvi_shared_take(&job->value) : NULL;
+    kvi_wire_read_answer head = {.id = job->id, .generation = job->generation};
     int err = read->err;
-    bool behind = false;
 
     if (err == KV_ENOTFOUND) {
         found.len = 0;
@@ -134,11 +131,10 @@ static void read_done(kvi_store_read *read)
         err = kvi_error_set(KV_ECORRUPT, "an object in the store is empty");
     }
     if (!err && kvi_replica_is_behind(job->replica->cluster, job->space, job->began_ns))
-        err = warn_reader(job, &behind);
-    answer_read(job->replica, job->from, job->id, err, job->digest, job->generation,
-                (kvi_wire_tail){shared, found},
-                found.len > 0 || kvi_cluster_holds(job->replica->cluster, job->space, job->token),
-                behind);
+        err = warn_reader(job, &head.behind);
+    head.err = err;
+    answer_read(job->replica, job->from, head, job->digest, (kvi_wire_tail){shared, found},
+                found.len > 0 || kvi_cluster_holds(job->replica->cluster, job->space, job->token));
     kvi_shared_unref(shared);
     free_read(job);
 }
@@ -212,7 +208,8 @@ void kvi_answer_read(kvi_replica *r, uint64_t from, const kvi_wire_read *m)
     if (KVI_UNLIKELY(kvi_story_is_on(r->cluster)))
         log_answer(r, from, m, err);
     if (err)
-        answer_read(r, from, m->id, err, false, 0, (kvi_wire_tail){0}, true, false);
+        answer_read(r, from, (kvi_wire_read_answer){.id = m->id, .err = err}, false,
+                    (kvi_wire_tail){0}, true);
 }
 
 /* --- SCAN ------------------------------------------------------------------------------------ */
