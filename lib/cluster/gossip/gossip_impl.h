@@ -304,8 +304,22 @@ void kvi_gossip_set_time(kvi_gossip *g, uint64_t now_ns);
 /** Returns a new sequence number, not 0. */
 uint32_t kvi_gossip_next_seq(kvi_gossip *g);
 
+/* Extends a timeout if this node itself is unhealthy (Lifeguard's local health aware probe). */
+static inline uint64_t kvi_gossip_scaled(const kvi_gossip *g, uint64_t ns)
+{
+    return ns + ns * g->health / 2;
+}
+
 /** Returns how long to wait for a pong of this member. */
-uint64_t kvi_gossip_timeout_ns(const kvi_gossip *g, const kvi_gossip_slot *s);
+static inline uint64_t kvi_gossip_timeout_ns(const kvi_gossip *g, const kvi_gossip_slot *s)
+{
+    uint64_t ns = KVI_GOSSIP_TIMEOUT_FIRST(g->period_ns);
+
+    if (s->rtt_us > 0)
+        ns = UINT64_C(1000) * ((uint64_t)s->rtt_us + UINT64_C(4) * s->rtt_dev_us);
+    ns = kvi_max_u64(ns, KVI_GOSSIP_TIMEOUT_MIN(g->period_ns));
+    return kvi_gossip_scaled(g, kvi_min_u64(ns, KVI_GOSSIP_TIMEOUT_MAX(g->period_ns)));
+}
 
 /** Returns floor(log2(n)); 0 for 0. */
 static inline uint32_t kvi_gossip_log2(uint32_t n)

@@ -6,12 +6,6 @@
 #include "system/base/check.h"
 #include "system/base/retry.h"
 
-/* Extends a timeout if this node itself is unhealthy (Lifeguard's local health aware probe). */
-static uint64_t scaled(const kvi_gossip *g, uint64_t ns)
-{
-    return ns + ns * g->health / 2;
-}
-
 static void be_worse(kvi_gossip *g, uint32_t by)
 {
     g->health = g->health + by > KVI_GOSSIP_HEALTH_MAX ? KVI_GOSSIP_HEALTH_MAX : g->health + by;
@@ -38,16 +32,6 @@ uint32_t kvi_gossip_next_seq(kvi_gossip *g)
     if (++g->seq == 0)
         g->seq = 1;
     return g->seq;
-}
-
-uint64_t kvi_gossip_timeout_ns(const kvi_gossip *g, const kvi_gossip_slot *s)
-{
-    uint64_t ns = KVI_GOSSIP_TIMEOUT_FIRST(g->period_ns);
-
-    if (s->rtt_us > 0)
-        ns = UINT64_C(1000) * ((uint64_t)s->rtt_us + UINT64_C(4) * s->rtt_dev_us);
-    ns = kvi_max_u64(ns, KVI_GOSSIP_TIMEOUT_MIN(g->period_ns));
-    return scaled(g, kvi_min_u64(ns, KVI_GOSSIP_TIMEOUT_MAX(g->period_ns)));
 }
 
 /* Handles a missing pong: pings the target again, in case a message was lost, and asks relays to
@@ -273,7 +257,7 @@ static void begin_period(kvi_gossip *g, const kvi_gossip_port *port)
     probe_dead(g, port);
     compare_with_one(g, port);
     knock_at_seed(g, port);
-    length = scaled(g, g->period_ns);
+    length = kvi_gossip_scaled(g, g->period_ns);
     g->tick_ns += length;
     if (g->tick_ns <= g->now_ns)
         g->tick_ns = g->now_ns + length;
