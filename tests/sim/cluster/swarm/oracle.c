@@ -179,6 +179,15 @@ static uint64_t least_stamp_of(const swarm_machine *m)
     return n && n->cluster.wall_ms > 0 ? (uint64_t)n->cluster.wall_ms << KVI_HLC_LOGICAL_BITS : 0;
 }
 
+void oracle_note_clock(swarm_oracle *o, unsigned machine, unsigned key)
+{
+    uint64_t least = least_stamp_of(&o->cluster->machines[machine]);
+
+    for (swarm_op *op = o->ops; o->cluster->plan->lww && op < o->ops + o->count; op++)
+        if (op->end_ns == 0 && op->machine == machine && op->key == key)
+            op->least.counter = kvi_min_u64(op->least.counter, least);
+}
+
 swarm_op *oracle_begin(swarm_oracle *o, uint8_t call, unsigned key, unsigned machine,
                        const kv_op *options)
 {

@@ -117,7 +117,7 @@ typedef struct swarm_op {
     bool dot_known;
     bool stored; /* its value was seen elsewhere than in the messages of its origin */
     kvi_dot dot; /* the latest one */
-    /* Last write wins: a lower bound of its stamp, by its machine's clock at its start and end. */
+    /* Last write wins: a lower bound of its stamp, by its machine's clock meanwhile. */
     kvi_dot least;
 } swarm_op;
 
@@ -226,6 +226,10 @@ bool oracle_overlaps(const swarm_oracle *o, const swarm_op *later, const swarm_o
 /** Returns the dot that an object with the write must have seen, beside the context of the answer.
  *  For a write whose stamp is unknown, that is `least`. NULL: there is none. */
 const kvi_dot *oracle_dot_of(const swarm_oracle *o, const swarm_op *write);
+
+/** Called when a machine sends a write of this key. A node's time can go back for a while when it
+ *  hears the clocks of others, so this lowers `least` of the machine's requests for the key. */
+void oracle_note_clock(swarm_oracle *o, unsigned machine, unsigned key);
 
 /** Reports a violation. */
 void oracle_report(swarm_oracle *o, const char *format, ...) KVI_PRINTF(2, 3);

@@ -14,6 +14,7 @@ static void saw_objects(swarm_oracle *o, unsigned from, const kvi_wire_apply *ap
 
         if (key == SWARM_KEYS)
             continue;
+        oracle_note_clock(o, from, key);
         if (apply->flags == 0)
             oracle_learn_sent(o, key, object.object);
         else
